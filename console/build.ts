@@ -14,7 +14,7 @@ const sources = [
   'index.html',
   'build.ts',
   '{api,app,pages,ui}/**/*.*',
-  '../src/{base,clients/admin,clients/hub/format,clients/terminal}/*.ts',
+  '../src/{base,contracts,clients/terminal}/**/*.ts',
   '../package-lock.json',
 ];
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { partitionCount } from '../src/base/block-name.ts';
-import type { VolumeId } from '../src/base/ids.ts';
+import { partitionCount } from '../src/contracts/storage/block-name.ts';
+import type { VolumeId } from '../src/contracts/storage/ids.ts';
 import { type ClassLayout, copysetOfPartition } from '../src/store/layout/layout.ts';
 import { planLayout } from '../src/store/layout/plan-layout.ts';
 import { fillOf, inRacks } from './capacity.ts';

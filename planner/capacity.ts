@@ -2,8 +2,8 @@
  * How many servers hold the data, as this store places it: 1,024 partitions, each copy of one on a single disk, copies
  * in different racks as far as there are racks. So the fullest disk counts, not the average.
  */
-import { partitionCount } from '../src/base/block-name.ts';
-import { codeFits } from '../src/base/erasure-code.ts';
+import { partitionCount } from '../src/contracts/storage/block-name.ts';
+import { codeFits } from '../src/contracts/storage/erasure-code.ts';
 import type { Values } from './inputs.ts';
 import { range, sum } from './model/math.ts';
 import { isCode, type Redundancy, shareOfSlot, slotsOf, spaceOf } from './redundancy.ts';

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { allCodes, codeFits, printCode, spaceFactor } from '../src/base/erasure-code.ts';
+import { allCodes, codeFits, printCode, spaceFactor } from '../src/contracts/storage/erasure-code.ts';
 import { rawBytesOf, serversOf } from './capacity.ts';
 import { jsonOf } from './details.ts';
 import { range } from './model/math.ts';

@@ -1,5 +1,5 @@
 /** Compares erasure codes with copies by cost, durability and repair time, and recommends one of them. */
-import { parseCode } from '../src/base/erasure-code.ts';
+import { parseCode } from '../src/contracts/storage/erasure-code.ts';
 import type { Failure } from './failures.ts';
 import { indexBytesOf } from './memory.ts';
 import { type Design, dataAtEnd, designWith, designWithCopies, failuresOf, type Question } from './plan.ts';

@@ -1,7 +1,7 @@
 /** The commands of `copyset plan`. The CLI loads them only when the first argument is `plan` or `help`. */
 import { flagOf } from '../src/base/config/options.ts';
 import { CopysetError } from '../src/base/errors.ts';
-import { readTextFile } from '../src/base/text-file.ts';
+import { readTextFile } from '../src/base/text/text-file.ts';
 import { type Command, defineCommand, exitCodes } from '../src/clients/terminal/command.ts';
 import type { Terminal } from '../src/clients/terminal/terminal.ts';
 import type { Chart } from './plots.ts';

@@ -1,7 +1,7 @@
 /** The plan as tables, for those who check it, and as JSON. */
 
-import { printCode } from '../src/base/erasure-code.ts';
 import { type Column, printTable } from '../src/clients/terminal/print.ts';
+import { printCode } from '../src/contracts/storage/erasure-code.ts';
 import { disksOf, rawBytesOf, serversOf } from './capacity.ts';
 import { type Choice, compareCodes } from './codes.ts';
 import type { Failure } from './failures.ts';

@@ -1,5 +1,5 @@
 /** Calculates the effect of each failure, the duration of its repair, and the probability of data loss. */
-import { partitionCount } from '../src/base/block-name.ts';
+import { partitionCount } from '../src/contracts/storage/block-name.ts';
 import { disksOf, fillOf, type Level, type Site, type Some, serversOf, slotsInOne } from './capacity.ts';
 import { mttdl, repairTime } from './model/durability.ts';
 import { sum } from './model/math.ts';

@@ -3,8 +3,8 @@
  * `fill-limit`.
  */
 
-import { nearestName } from '../src/base/config/spelling.ts';
 import { CopysetError } from '../src/base/errors.ts';
+import { nearestName } from '../src/base/text/spelling.ts';
 import { daySec, parseQuantity, type Unit } from './units.ts';
 
 type Input = {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { ClassStatus } from '../src/clients/admin/class-status.ts';
-import type { VolumeStatus } from '../src/clients/admin/contract.ts';
+import type { ClassStatus } from '../src/contracts/admin/class-status.ts';
+import type { VolumeStatus } from '../src/contracts/admin/contract.ts';
 import { type LiveStore, measure } from './live.ts';
 import { questionAbout } from './question.ts';
 

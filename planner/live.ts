@@ -5,9 +5,9 @@
 
 import { deadline, systemClock } from '../src/base/clock.ts';
 import { CopysetError } from '../src/base/errors.ts';
-import type { ClassStatus } from '../src/clients/admin/class-status.ts';
-import type { StoreStatus, VolumeStatus } from '../src/clients/admin/contract.ts';
-import { diskOf } from '../src/clients/admin/shared-disks.ts';
+import type { ClassStatus } from '../src/contracts/admin/class-status.ts';
+import type { StoreStatus, VolumeStatus } from '../src/contracts/admin/contract.ts';
+import { diskOf } from '../src/contracts/admin/shared-disks.ts';
 import { parseExposition, type Sample } from './exposition.ts';
 import type { Delays } from './load.ts';
 import { delaysFrom, latenciesFrom } from './measurements.ts';

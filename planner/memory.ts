@@ -6,7 +6,7 @@ import {
   indexBytesPerBlock,
   type MemoryNeeds,
   maxDefaultThreads,
-} from '../src/base/memory-needs.ts';
+} from '../src/contracts/storage/memory-needs.ts';
 import { type Site, serversOf } from './capacity.ts';
 import { blockBytes } from './failures.ts';
 import { type Redundancy, slotsOf } from './redundancy.ts';

@@ -1,7 +1,7 @@
 /** Answers a capacity question with the cheapest safe design, and alternatives to compare it with. */
 
-import { partitionCount } from '../src/base/block-name.ts';
 import { CopysetError } from '../src/base/errors.ts';
+import { partitionCount } from '../src/contracts/storage/block-name.ts';
 import {
   canHold,
   disksOf,

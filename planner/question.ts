@@ -1,7 +1,7 @@
 /** Combines flags, a YAML file and the measurements of a running store into one question. */
 
-import { parseCode } from '../src/base/erasure-code.ts';
 import { CopysetError } from '../src/base/errors.ts';
+import { parseCode } from '../src/contracts/storage/erasure-code.ts';
 import { type Level, levels, type SiteRequest, type Some } from './capacity.ts';
 import { inputNamed, type KnownInputs, type Source, valuesOf } from './inputs.ts';
 import { bisectUpwards } from './model/math.ts';

@@ -1,6 +1,7 @@
 /** Describes copies and erasure codes in the same terms, so that one calculation serves both. */
-import { type ErasureCode, fragmentCount, printCode, spaceFactor } from '../src/base/erasure-code.ts';
+
 import { KiB } from '../src/base/units.ts';
+import { type ErasureCode, fragmentCount, printCode, spaceFactor } from '../src/contracts/storage/erasure-code.ts';
 import type { Values } from './inputs.ts';
 
 /** A number of copies, or an erasure code. */

@@ -1,6 +1,6 @@
 /** The answer in a few sentences; the first one answers the question. */
 
-import { printCode } from '../src/base/erasure-code.ts';
+import { printCode } from '../src/contracts/storage/erasure-code.ts';
 import { disksOf, rawBytesOf, type Site, type SiteRequest, serversOf } from './capacity.ts';
 import { type Choice, type Comparison, compareCodes } from './codes.ts';
 import type { Failure } from './failures.ts';

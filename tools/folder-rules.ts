@@ -32,6 +32,7 @@ export const driverFolders: readonly string[] = [
 /** Only these folders may import node:* modules. */
 export const ioFolders: readonly string[] = [
   'base',
+  'contracts',
   'store/disk/os',
   'store/rpc',
   'store/kv/sqlite',
@@ -75,7 +76,7 @@ export const clockFiles: readonly string[] = ['base/clock.ts', 'base/random.ts',
 /** Only these folders may read process.env. */
 export const environmentFolders: readonly string[] = [
   // Tests switch on its poisoning in every process that they start. That is not an option for users.
-  'base/block-memory.ts',
+  'base/memory/block-memory.ts',
   'base/config',
   'store/startup',
   'store/managed-etcd/etcd-program.ts',

@@ -1,5 +1,5 @@
 /**
- * The architecture: the seven folders of src/, the modules in them, and what each module may import. `npm run check`
+ * The architecture: the eight folders of src/, the modules in them, and what each module may import. `npm run check`
  * enforces this table, and `npm run docs` copies the purposes into ARCHITECTURE.md and into the README.md of each
  * folder and module.
  */
@@ -12,6 +12,7 @@ export const folders = {
   api: 'What clients and operators call',
   store: 'Keeps objects safe in one site',
   clients: 'Calls a store or another service',
+  contracts: 'What clients and servers agree on',
   base: 'Knows nothing about storage',
 } as const;
 
@@ -19,7 +20,7 @@ export type Module = { readonly imports: readonly string[]; readonly purpose: re
 
 /**
  * A module is named by its path below src/; `planner` and `console` are workspaces beside src/. A module imports only
- * modules that come before it here. The modules outside `base` may import all of `base` without listing it.
+ * modules that come before it here. The modules above `contracts` and `base` may import those two without listing them.
  */
 export const modules: Readonly<Record<string, Module>> = {
   base: {
@@ -51,12 +52,50 @@ export const modules: Readonly<Record<string, Module>> = {
     imports: ['base/observe'],
     purpose: ['Runs periodic and long-running work.', 'It reports progress and ends the work when the server stops.'],
   },
-  'clients/s3/sigv4': {
+  'contracts/storage': {
     imports: [],
-    purpose: ['Request signatures in Signature Version 4.', 'The S3 client and the S3 API both use them.'],
+    purpose: [
+      'The names of blocks, volumes and erasure codes, and the levels of the stored format.',
+      'The store, the admin API and the planner all speak of them.',
+    ],
+  },
+  'contracts/s3': {
+    imports: [],
+    purpose: [
+      'The terms of S3, such as checksums, ACLs and signatures.',
+      'The S3 client and the S3 API both use them.',
+    ],
+  },
+  'contracts/checkpoints': {
+    imports: ['contracts/s3'],
+    purpose: [
+      'Says how a checkpoint is committed, and which of its files a copy must write last.',
+      '`features/checkpoints` implements the calls.',
+    ],
+  },
+  'contracts/hub': {
+    imports: [],
+    purpose: [
+      'Says how the repositories of a hub are stored in a bucket, and how its tokens are made.',
+      'The server, the commands and the console share this code.',
+    ],
+  },
+  'contracts/admin': {
+    imports: ['contracts/storage', 'contracts/s3', 'contracts/hub'],
+    purpose: [
+      'The operations of the admin API, and their results.',
+      '`clients/admin` calls them, and `api/admin` serves them.',
+    ],
+  },
+  'contracts/policy': {
+    imports: ['contracts/admin'],
+    purpose: [
+      'The language of access policies.',
+      'The commands translate policies into it, and `store/access` applies them.',
+    ],
   },
   'clients/s3': {
-    imports: ['clients/s3/sigv4'],
+    imports: [],
     purpose: ['A client for any S3 endpoint.', 'Volumes in S3, backups and the commands use it.'],
   },
   'clients/webhdfs': {
@@ -70,26 +109,22 @@ export const modules: Readonly<Record<string, Module>> = {
       'The commands and the server share this code.',
     ],
   },
-  'clients/hub/format': {
-    imports: [],
-    purpose: [
-      'Says how the repositories of a hub are stored in a bucket, and how its tokens are made.',
-      'The server, the commands and the console share this code.',
-    ],
-  },
   'clients/hub': {
-    imports: ['clients/hub/format'],
+    imports: [],
     purpose: [
       'A client that reads repositories from huggingface.co, or from any other server of its API.',
       'The mirror and the commands use it.',
     ],
   },
   'clients/admin': {
-    imports: ['clients/s3/sigv4', 'clients/hub/format'],
-    purpose: ['The contract of the admin API, and its client.', '`api/admin` implements the operations.'],
+    imports: [],
+    purpose: [
+      'A client for the admin API.',
+      'It calls a server through its Unix socket, or over the network with an access key.',
+    ],
   },
   'clients/balancer': {
-    imports: ['clients/admin'],
+    imports: [],
     purpose: [
       'Writes the configuration of nginx, HAProxy or LVS for the live nodes.',
       'It can follow the nodes and reload the load balancer.',
@@ -100,7 +135,7 @@ export const modules: Readonly<Record<string, Module>> = {
     purpose: ['A cache for applications, with a lifetime for each value.', 'It is a client of an ordinary bucket.'],
   },
   'clients/terminal': {
-    imports: ['clients/s3', 'clients/admin'],
+    imports: ['clients/s3'],
     purpose: [
       'The type of a command, and helpers for its terminal output.',
       'The commands themselves are in `cli` and `planner`.',
@@ -132,7 +167,7 @@ export const modules: Readonly<Record<string, Module>> = {
     purpose: ['Maps partitions to copysets, and plans how that map changes.', 'It does no I/O.'],
   },
   'store/catalog': {
-    imports: ['clients/hub/format', 'store/kv', 'store/layout'],
+    imports: ['store/kv', 'store/layout'],
     purpose: [
       'The records of buckets, versions, uploads, volumes and keys.',
       'The module also has the transactions that change them.',
@@ -167,11 +202,11 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'store/access': {
-    imports: ['clients/admin', 'store/kv', 'store/catalog'],
+    imports: ['store/kv', 'store/catalog'],
     purpose: ['Access keys and policies.', 'The module decides whether a request is allowed.'],
   },
   'store/object': {
-    imports: ['clients/hub/format', 'store/kv', 'store/catalog', 'store/volume', 'store/replica', 'store/cache'],
+    imports: ['store/kv', 'store/catalog', 'store/volume', 'store/replica', 'store/cache'],
     purpose: [
       'The object API: buckets, objects, versions and multipart uploads.',
       'It cuts objects into blocks and collects the blocks that are no longer used.',
@@ -181,7 +216,6 @@ export const modules: Readonly<Record<string, Module>> = {
     imports: [
       'clients/s3',
       'clients/webhdfs',
-      'clients/admin',
       'store/disk',
       'store/kv',
       'store/layout',
@@ -200,7 +234,6 @@ export const modules: Readonly<Record<string, Module>> = {
   },
   'store/maintenance': {
     imports: [
-      'clients/admin',
       'store/kv',
       'store/layout',
       'store/catalog',
@@ -216,7 +249,6 @@ export const modules: Readonly<Record<string, Module>> = {
   },
   'store/cluster': {
     imports: [
-      'clients/admin',
       'store/rpc',
       'store/kv',
       'store/layout',
@@ -235,7 +267,6 @@ export const modules: Readonly<Record<string, Module>> = {
   },
   'store/managed-etcd': {
     imports: [
-      'clients/admin',
       'store/disk',
       'store/rpc',
       'store/kv',
@@ -251,20 +282,18 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'api/openid': {
-    imports: ['clients/admin', 'store/access'],
+    imports: ['store/access'],
     purpose: [
       'Talks to OpenID providers, and verifies their tokens.',
       'STS and the single sign-on of the console load it when they need it.',
     ],
   },
   'api/s3': {
-    imports: ['clients/s3/sigv4', 'clients/hub/format', 'clients/admin', 'store/access', 'store/object', 'api/openid'],
+    imports: ['store/replica', 'store/access', 'store/object', 'api/openid'],
     purpose: ['The S3 API on top of the object API.', 'It includes the HTTP server that serves it.'],
   },
   'api/admin': {
     imports: [
-      'clients/hub/format',
-      'clients/admin',
       'store/kv',
       'store/layout',
       'store/catalog',
@@ -285,29 +314,18 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'api/console': {
-    imports: ['clients/s3/sigv4', 'clients/admin', 'store/access', 'store/object', 'api/openid', 'api/s3', 'api/admin'],
+    imports: ['store/access', 'store/object', 'api/openid', 'api/s3', 'api/admin'],
     purpose: [
       'Serves the web console: its files, its sessions, and the requests that it makes for its users.',
       'The pages are a workspace beside `src/`.',
     ],
   },
   'features/hub': {
-    imports: [
-      'clients/hub/format',
-      'clients/hub',
-      'clients/admin',
-      'store/catalog',
-      'store/access',
-      'store/object',
-      'store/startup',
-      'api/s3',
-      'api/admin',
-    ],
+    imports: ['clients/hub', 'store/catalog', 'store/access', 'store/object', 'store/startup', 'api/s3', 'api/admin'],
     purpose: ['The Hugging Face Hub API on top of the object API.', 'The port of the S3 API serves it below `/_hf/`.'],
   },
   'features/sites': {
     imports: [
-      'clients/admin',
       'store/kv',
       'store/catalog',
       'store/replica',
@@ -327,7 +345,6 @@ export const modules: Readonly<Record<string, Module>> = {
   },
   'features/edge': {
     imports: [
-      'clients/admin',
       'store/disk',
       'store/rpc',
       'store/kv',
@@ -348,7 +365,6 @@ export const modules: Readonly<Record<string, Module>> = {
     imports: [
       'clients/s3',
       'clients/webhdfs',
-      'clients/admin',
       'store/disk',
       'store/kv',
       'store/catalog',
@@ -367,7 +383,7 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'features/events': {
-    imports: ['clients/admin', 'store/kv', 'store/catalog', 'store/startup', 'api/admin'],
+    imports: ['store/kv', 'store/catalog', 'store/startup', 'api/admin'],
     purpose: ['Sends the events of buckets to webhooks, at least once.', 'It limits how many of them wait.'],
   },
   'features/targets': {
@@ -375,8 +391,6 @@ export const modules: Readonly<Record<string, Module>> = {
       'clients/s3',
       'clients/webhdfs',
       'clients/transfer',
-      'clients/hub/format',
-      'clients/admin',
       'store/kv',
       'store/catalog',
       'store/access',
@@ -390,15 +404,7 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'features/checkpoints': {
-    imports: [
-      'clients/admin',
-      'clients/terminal',
-      'store/kv',
-      'store/catalog',
-      'store/object',
-      'store/maintenance',
-      'api/admin',
-    ],
+    imports: ['clients/terminal', 'store/kv', 'store/catalog', 'store/object', 'store/maintenance', 'api/admin'],
     purpose: [
       'Records which checkpoints a training job has committed, and tells it from which one to resume.',
       'It deletes old checkpoints when newer ones are intact and durable.',
@@ -406,7 +412,6 @@ export const modules: Readonly<Record<string, Module>> = {
   },
   server: {
     imports: [
-      'clients/admin',
       'clients/balancer',
       'store/disk',
       'store/rpc',
@@ -414,6 +419,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/catalog',
       'store/migrations',
       'store/volume',
+      'store/replica',
       'store/cache',
       'store/access',
       'store/object',
@@ -443,11 +449,11 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   planner: {
-    imports: ['clients/admin', 'clients/terminal'],
+    imports: ['clients/terminal'],
     purpose: ['The capacity planner, a workspace beside `src/`.', 'The command line loads it for `copyset plan`.'],
   },
   console: {
-    imports: ['clients/hub/format', 'clients/admin', 'clients/terminal'],
+    imports: ['clients/terminal'],
     purpose: [
       'The web console, a workspace beside `src/`.',
       'It runs in the browser, and calls the admin API and the S3 API.',
@@ -457,7 +463,6 @@ export const modules: Readonly<Record<string, Module>> = {
     imports: [
       'store/managed-etcd',
       'clients/hub',
-      'clients/admin',
       'store/disk',
       'store/kv',
       'store/catalog',
@@ -474,7 +479,7 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'cli/scheduling': {
-    imports: ['clients/admin', 'api/admin'],
+    imports: ['api/admin'],
     purpose: [
       'Brings jobs to their data, as a client of the admin API.',
       'It assigns files to workers, and has the scheduler extender for Kubernetes.',
@@ -485,7 +490,6 @@ export const modules: Readonly<Record<string, Module>> = {
       'clients/s3',
       'clients/webhdfs',
       'clients/transfer',
-      'clients/hub/format',
       'clients/hub',
       'clients/admin',
       'clients/balancer',
@@ -529,7 +533,7 @@ export function moduleOf(path: string): string | undefined {
   return containing.sort((left, right) => right.length - left.length)[0];
 }
 
-/** The first part of `path`: one of the seven folders, or a workspace. */
+/** The first part of `path`: one of the eight folders, or a workspace. */
 export function folderOf(path: string): string {
   return path.split('/')[0] ?? '';
 }

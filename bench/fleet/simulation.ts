@@ -5,11 +5,11 @@
  */
 import { present } from '../../src/base/assert.ts';
 import { Semaphore } from '../../src/base/async/semaphore.ts';
-import { type BlockName, nameBlock } from '../../src/base/block-name.ts';
 import { concatBytes, utf8 } from '../../src/base/bytes.ts';
 import type { Clock } from '../../src/base/clock.ts';
 import { createLog } from '../../src/base/observe/log.ts';
 import { dayMs } from '../../src/base/units.ts';
+import { type BlockName, nameBlock } from '../../src/contracts/storage/block-name.ts';
 import { blocksPerPage } from '../../src/features/edge/fetcher.ts';
 import { Fleet } from '../../src/features/edge/fleet/fleet.ts';
 import { memberHandlers } from '../../src/features/edge/fleet/handlers.ts';

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { present } from '../../src/base/assert.ts';
 import { mapBounded } from '../../src/base/async/promises.ts';
-import type { BucketId } from '../../src/base/ids.ts';
+import type { BucketId } from '../../src/contracts/storage/ids.ts';
 import { findBucket } from '../../src/store/catalog/buckets.ts';
 import { versionCodec, versionsIn } from '../../src/store/catalog/records/version.ts';
 import {

@@ -1,5 +1,5 @@
 /** Signs the head of a request. Without a payload hash, the signature is valid for any body. */
-import { type HeaderPair, signHeaders } from '../../src/clients/s3/sigv4/sign.ts';
+import { type HeaderPair, signHeaders } from '../../src/contracts/s3/sigv4/sign.ts';
 import type { HttpEndpoint } from './endpoint.ts';
 
 export type HeadToSign = {

@@ -4,7 +4,7 @@
  */
 import { randomFillSync } from 'node:crypto';
 import { crc32 } from 'node:zlib';
-import { amzDate } from '../../src/clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../src/contracts/s3/sigv4/canonical.ts';
 import { type Signed, sign, signedChunks } from '../../test/support/s3-signer.ts';
 import { bucket, type HttpEndpoint } from '../load/endpoint.ts';
 import type { PlannedRequest } from '../load/plan.ts';

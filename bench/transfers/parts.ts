@@ -3,8 +3,8 @@
  * store can deduplicate or compress them, and their checksums cost the client almost nothing.
  */
 import { createHash, randomBytes } from 'node:crypto';
-import { combineChecksums, type PartChecksum, startChecksum } from '../../src/base/checksum.ts';
 import { MiB } from '../../src/base/units.ts';
+import { combineChecksums, type PartChecksum, startChecksum } from '../../src/contracts/s3/checksum.ts';
 
 export const partBytes = 8 * MiB;
 

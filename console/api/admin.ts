@@ -1,9 +1,9 @@
 /** Calls the admin API with the types of its contract. */
 import { type UseQueryResult, useQuery } from '@tanstack/react-query';
 import { useCallback, useState } from 'react';
-import type { AdminService, JobProgress } from '../../src/clients/admin/contract.ts';
-import type { InputOf, OperationName } from '../../src/clients/admin/operations.ts';
-import type { Line } from '../../src/clients/admin/wire.ts';
+import type { AdminService, JobProgress } from '../../src/contracts/admin/contract.ts';
+import type { InputOf, OperationName } from '../../src/contracts/admin/operations.ts';
+import type { Line } from '../../src/contracts/admin/wire.ts';
 import { refresh } from './query-client.ts';
 import { ApiError, fromWire, post } from './request.ts';
 import { can } from './session.ts';

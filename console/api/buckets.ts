@@ -1,6 +1,6 @@
 /** Buckets and their settings. The documents of S3 have the form in which the AWS CLI prints them. */
 import type { UseQueryResult } from '@tanstack/react-query';
-import type { BucketStatus } from '../../src/clients/admin/contract.ts';
+import type { BucketStatus } from '../../src/contracts/admin/contract.ts';
 import { useAdmin } from './admin.ts';
 import type { Tag } from './objects.ts';
 import { ApiError } from './request.ts';

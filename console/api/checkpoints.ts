@@ -1,14 +1,14 @@
 /** The checkpoint rules of a bucket, and the checkpoints as the server judges them. */
 import type { UseQueryResult } from '@tanstack/react-query';
 import { mapBounded } from '../../src/base/async/promises.ts';
-import { markKey } from '../../src/base/checkpoints/commit-keys.ts';
+import { CopysetError } from '../../src/base/errors.ts';
+import { markKey } from '../../src/contracts/checkpoints/commit-keys.ts';
 import {
   type CheckpointPage,
   type CheckpointProgress,
   type CheckpointRule,
   keepTag,
-} from '../../src/base/checkpoints/contract.ts';
-import { CopysetError } from '../../src/base/errors.ts';
+} from '../../src/contracts/checkpoints/contract.ts';
 import { type Cursor, getTags, type Listing, listObjects, type ObjectRef, putTags } from './objects.ts';
 import { s3, useS3 } from './s3.ts';
 

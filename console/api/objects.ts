@@ -1,6 +1,6 @@
 /** The S3 operations on objects. */
 
-import { isLastFile, lastFilesAround } from '../../src/base/last-files/names.ts';
+import { isLastFile, lastFilesAround } from '../../src/contracts/checkpoints/last-files/names.ts';
 import { errorIn, pathOf, s3, s3Xml } from './s3.ts';
 import { childrenOf, textOf, toXml } from './xml.ts';
 

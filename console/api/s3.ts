@@ -3,7 +3,7 @@
  * All functions reject with an `ApiError` whose code is that of S3.
  */
 import { type UseQueryResult, useQuery } from '@tanstack/react-query';
-import { consolePaths, type Permission } from '../../src/clients/admin/console-contract.ts';
+import { consolePaths, type Permission } from '../../src/contracts/admin/console-contract.ts';
 import { ApiError, errorOf, send } from './request.ts';
 import { can } from './session.ts';
 import { parseXml, textOf } from './xml.ts';

@@ -7,7 +7,7 @@ import {
   type Session,
   type SignedOut,
   type SignIn,
-} from '../../src/clients/admin/console-contract.ts';
+} from '../../src/contracts/admin/console-contract.ts';
 import { queryClient } from './query-client.ts';
 import { errorOf, post, send } from './request.ts';
 

@@ -1,7 +1,7 @@
 import { Button, Center, Divider, Stack, Text, TextInput, Title } from '@mantine/core';
 import { useMutation } from '@tanstack/react-query';
 import type { SubmitEvent } from 'react';
-import { consolePaths, type SignOnError } from '../../src/clients/admin/console-contract.ts';
+import { consolePaths, type SignOnError } from '../../src/contracts/admin/console-contract.ts';
 import { signIn } from '../api/session.ts';
 import { ErrorNotice, Notice } from '../ui/notice.tsx';
 import { Prose } from '../ui/prose.tsx';

@@ -3,8 +3,8 @@ import { ActionIcon, Button, Menu } from '@mantine/core';
 import { Ellipsis } from 'lucide-react';
 import { type ReactNode, useCallback, useEffect, useRef } from 'react';
 import { navigate, useSearch } from 'wouter/use-browser-location';
-import type { Permission } from '../../src/clients/admin/console-contract.ts';
-import type { OperationName } from '../../src/clients/admin/operations.ts';
+import type { Permission } from '../../src/contracts/admin/console-contract.ts';
+import type { OperationName } from '../../src/contracts/admin/operations.ts';
 import { useCanAll, useSession } from '../api/session.ts';
 
 /** With `administrator`, the user must also be a full administrator. */

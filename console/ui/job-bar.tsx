@@ -1,7 +1,7 @@
 import { Stack, Text } from '@mantine/core';
-import type { JobProgress } from '../../src/clients/admin/contract.ts';
-import { withVolumeNames } from '../../src/clients/admin/volume-names.ts';
 import { describeProgress, fractionDone } from '../../src/clients/terminal/describe-job.ts';
+import type { JobProgress } from '../../src/contracts/admin/contract.ts';
+import { withVolumeNames } from '../../src/contracts/admin/volume-names.ts';
 import { useStatus } from '../api/admin.ts';
 import { ErrorNotice, Notice } from './notice.tsx';
 import { sentence } from './prose.tsx';

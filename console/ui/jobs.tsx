@@ -1,6 +1,6 @@
 import type { ReactNode } from 'react';
 import { Fragment, useEffect, useRef } from 'react';
-import type { JobProgress } from '../../src/clients/admin/contract.ts';
+import type { JobProgress } from '../../src/contracts/admin/contract.ts';
 import type { FollowedJob } from '../api/admin.ts';
 import { JobBar } from './job-bar.tsx';
 import { Section } from './page.tsx';

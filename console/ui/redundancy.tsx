@@ -1,8 +1,8 @@
 /** The choice between copies and an erasure code. Its value is a number of copies such as `3`, or a code. */
 import { NativeSelect } from '@mantine/core';
-import { counted } from '../../src/base/counted.ts';
-import { allCodes, printCode, spaceFactor } from '../../src/base/erasure-code.ts';
-import type { BucketStatus, NewBucket } from '../../src/clients/admin/contract.ts';
+import { counted } from '../../src/base/text/counted.ts';
+import type { BucketStatus, NewBucket } from '../../src/contracts/admin/contract.ts';
+import { allCodes, printCode, spaceFactor } from '../../src/contracts/storage/erasure-code.ts';
 
 const groups = [
   { group: 'Whole copies', items: ['1', '2', '3', '4', '5'] },

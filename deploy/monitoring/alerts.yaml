@@ -210,7 +210,7 @@ groups:
           summary: "The leftovers of uploads to a hub are not being removed"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysethubcleanup
 
-  # `npm run docs` generates these rules from src/clients/admin/issue-codes.ts.
+  # `npm run docs` generates these rules from src/contracts/admin/issue-codes.ts.
   - name: copyset-status
     rules:
 # <!-- printed: rules -->

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { systemClock } from '../base/clock.ts';
 import { type AuditEntry, auditLine, failureOf } from '../base/observe/audit.ts';
-import { withoutPasswords } from '../base/without-passwords.ts';
+import { withoutPasswords } from '../base/text/without-passwords.ts';
 import { type Command, exitCodes } from '../clients/terminal/command.ts';
 import { appendToAuditFile } from '../store/startup/directory/audit-file.ts';
 

@@ -4,12 +4,12 @@ import { readFileSync } from 'node:fs';
 import { isAbsolute } from 'node:path';
 import type { OptionName } from '../base/config/options.ts';
 import { type Given, type Resolved, resolveOptions } from '../base/config/resolve.ts';
-import { absoluteLocation, isUrl } from '../base/config/volume-location.ts';
 import { CopysetError } from '../base/errors.ts';
-import { decodeTextFile } from '../base/text-file.ts';
+import { decodeTextFile } from '../base/text/text-file.ts';
 import { connectAdmin } from '../clients/admin/client.ts';
 import type { Command, CommandContext } from '../clients/terminal/command.ts';
 import type { Terminal } from '../clients/terminal/terminal.ts';
+import { absoluteLocation, isUrl } from '../contracts/storage/volume-location.ts';
 import { environmentKey } from './environment-key.ts';
 import { resumingJobs } from './resume-jobs.ts';
 

@@ -1,8 +1,8 @@
 /** What `warmup` and `status` do at a site for the pins of its edges. */
 
-import type { EdgeStatus, WarmupFromSite } from '../clients/admin/edge-service.ts';
 import { type CommandContext, type ExitCode, exitCodes } from '../clients/terminal/command.ts';
 import { printBytes } from '../clients/terminal/print.ts';
+import type { EdgeStatus, WarmupFromSite } from '../contracts/admin/edge-service.ts';
 import { followProgress } from './progress.ts';
 
 export async function warmFromSite(dir: string, warmup: WarmupFromSite, context: CommandContext): Promise<ExitCode> {

@@ -1,7 +1,7 @@
 /** Reads the points in time that operators type, or paste from what we have printed. */
 import { duration } from '../base/config/value.ts';
 import { CopysetError } from '../base/errors.ts';
-import { parseIsoTime } from '../base/iso-time.ts';
+import { parseIsoTime } from '../base/text/iso-time.ts';
 
 const age = duration(0, Number.MAX_SAFE_INTEGER);
 

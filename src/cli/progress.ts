@@ -2,10 +2,11 @@
  * Shows the progress of a job. A terminal gets one line that is updated, a log gets a line every 10 %, and scripts get
  * JSON lines.
  */
-import type { JobProgress, VolumeStatus } from '../clients/admin/contract.ts';
-import { withVolumeNames } from '../clients/admin/volume-names.ts';
+
 import { type CommandContext, type ExitCode, exitCodes } from '../clients/terminal/command.ts';
 import { describeProgress, fractionDone } from '../clients/terminal/describe-job.ts';
+import type { JobProgress, VolumeStatus } from '../contracts/admin/contract.ts';
+import { withVolumeNames } from '../contracts/admin/volume-names.ts';
 
 /**
  * Follows a job until it ends. Returns `notMet` if it failed. Text output shows the names of `volumes` instead of their

@@ -7,7 +7,7 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
-import type { AdminService, JobProgress } from '../clients/admin/contract.ts';
+import type { AdminService, JobProgress } from '../contracts/admin/contract.ts';
 
 type JobCall = (input: never, options?: CallOptions) => AsyncIterable<JobProgress>;
 

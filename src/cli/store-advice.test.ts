@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { issue } from '../clients/admin/issues.ts';
+import { issue } from '../contracts/admin/issues.ts';
 import { adviceOf } from './store-advice.ts';
 
 const printing = { flags: ['--dir', '/a $& b'], showsCodes: true };

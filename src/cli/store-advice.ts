@@ -1,8 +1,8 @@
 /** Makes the commands that `status` recommends work in the shell in which `status` ran. */
 
 import { sh, withFlags } from '../base/shell.ts';
-import { causesOf, type Findings } from '../clients/admin/causes.ts';
-import type { Issue, Remedy } from '../clients/admin/issues.ts';
+import { causesOf, type Findings } from '../contracts/admin/causes.ts';
+import type { Issue, Remedy } from '../contracts/admin/issues.ts';
 
 type Advised = Findings & {
   readonly node?: string | undefined;

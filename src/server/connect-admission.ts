@@ -2,7 +2,7 @@
 
 import type { Feature, Host, Report } from '../api/admin/feature.ts';
 import { throwIfBug } from '../base/errors.ts';
-import { issue } from '../clients/admin/issues.ts';
+import { issue } from '../contracts/admin/issues.ts';
 import { disksByNode } from '../store/cluster/lost-nodes.ts';
 import { findNextSiteKey } from '../store/startup/site/site-key.ts';
 import type { ServerOptions } from './running-server.ts';

@@ -6,7 +6,7 @@ import { systemClock } from '../base/clock.ts';
 import { KeyRing } from '../base/encryption/key-ring.ts';
 import { Transit } from '../base/encryption/transit.ts';
 import { CopysetError } from '../base/errors.ts';
-import { readTextFile } from '../base/text-file.ts';
+import { readTextFile } from '../base/text/text-file.ts';
 import { readUsedKeys } from '../store/catalog/used-keys.ts';
 import type { KeySources } from '../store/object/context.ts';
 import { createMasterKeys, defaultMasterKeyFile, readMasterKeys } from '../store/startup/master-key-file.ts';

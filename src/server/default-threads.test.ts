@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { neededBytes } from '../base/memory-needs.ts';
 import { GiB } from '../base/units.ts';
+import { neededBytes } from '../contracts/storage/memory-needs.ts';
 import { defaultThreads } from './serve-s3.ts';
 
 test.each([

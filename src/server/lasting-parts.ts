@@ -1,6 +1,6 @@
 /** A process keeps these parts when it restarts its store, for example after its node was expelled. */
 import { defaultS3Limits } from '../api/s3/limits.ts';
-import { BlockMemory } from '../base/block-memory.ts';
+import { BlockMemory } from '../base/memory/block-memory.ts';
 import type { Metrics } from '../base/observe/metrics/metrics.ts';
 import { KeptVolumes } from '../store/startup/volumes/kept-volumes.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';

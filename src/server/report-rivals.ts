@@ -1,6 +1,6 @@
 /** Reports the nodes that serve as this site from another managed etcd. */
 import type { Feature, Host, Report } from '../api/admin/feature.ts';
-import { duplicateSite } from '../clients/admin/duplicate-site.ts';
+import { duplicateSite } from '../contracts/admin/duplicate-site.ts';
 import { RivalWatch } from '../store/managed-etcd/recovery/second-holder.ts';
 import type { ServerOptions } from './running-server.ts';
 

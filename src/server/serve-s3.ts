@@ -1,5 +1,4 @@
 /** Serves the S3 API, either in the main thread or in several data threads. */
-
 import { availableParallelism } from 'node:os';
 import { platform } from 'node:process';
 import { readCertificate, watchCertificate } from '../api/s3/http/certificate-files.ts';
@@ -7,10 +6,10 @@ import type { Address, Certificate, HttpServer } from '../api/s3/http/http-serve
 import { defaultS3Limits, minHeldBytes, type S3Limits } from '../api/s3/limits.ts';
 import { type ForwardedOptions, forwardedByEdges, forwardedS3 } from '../api/s3/server.ts';
 import { systemClock } from '../base/clock.ts';
-import { libc } from '../base/libc.ts';
-import { fixedBytes, maxDefaultThreads } from '../base/memory-needs.ts';
+import { libc } from '../base/os/libc.ts';
 import { GiB } from '../base/units.ts';
-import type { FrontStatus } from '../clients/admin/front-status.ts';
+import type { FrontStatus } from '../contracts/admin/front-status.ts';
+import { fixedBytes, maxDefaultThreads } from '../contracts/storage/memory-needs.ts';
 import type { Edges } from '../features/edge/site/edges.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
 import { type HubSettings, hubBucketsOf } from '../features/hub/settings.ts';

@@ -1,11 +1,11 @@
 /** Warns if the secret of the root key is one that attackers try first, and other machines can use it. */
 import type { Feature, Host, Report } from '../api/admin/feature.ts';
-import { isWellKnown } from '../base/access-key-syntax.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { address } from '../base/config/value.ts';
 import { throwIfBug } from '../base/errors.ts';
-import { type Issue, issue } from '../clients/admin/issues.ts';
-import { isLoopback } from '../clients/admin/wire.ts';
+import { type Issue, issue } from '../contracts/admin/issues.ts';
+import { isLoopback } from '../contracts/admin/wire.ts';
+import { isWellKnown } from '../contracts/s3/access-key-syntax.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
 import { groupKey } from '../store/catalog/records/group.ts';
 import type { ServerOptions } from './running-server.ts';

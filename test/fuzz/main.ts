@@ -10,12 +10,12 @@ import { targets } from './targets.ts';
 /** The coverage of these folders guides the fuzzer. Instrumenting the store below them would only slow it down. */
 const instrumented = [
   'api/s3/',
-  'clients/s3/sigv4/',
+  'contracts/s3/sigv4/',
   'store/access/',
   'features/hub/',
   'features/sites/blocks/differences/',
   'features/sites/link/',
-  'clients/hub/format/',
+  'contracts/hub/',
   'store/object/tensors/',
   'base/xml',
   'base/json',

@@ -11,7 +11,7 @@
  */
 import { createHmac } from 'node:crypto';
 import { systemClock } from '../../src/base/clock.ts';
-import { amzDate, canonicalQueryText, queryPairs, splitTarget } from '../../src/clients/s3/sigv4/canonical.ts';
+import { amzDate, canonicalQueryText, queryPairs, splitTarget } from '../../src/contracts/s3/sigv4/canonical.ts';
 import { tokenOf } from '../features/hub/read-requests.ts';
 import { testKey } from '../support/s3-api.ts';
 import { type HeaderList, presign, presignV2, sha256Hex, sign, signedChunks } from '../support/s3-signer.ts';

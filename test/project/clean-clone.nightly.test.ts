@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { StoreStatus } from '../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../src/contracts/admin/contract.ts';
 import { readSection } from '../../tools/docs/markdown.ts';
 import { pythonTool, type Ran, run } from '../api/s3/stock-clients/python-tool.ts';
 import type { Ready } from '../support/dev-process.ts';

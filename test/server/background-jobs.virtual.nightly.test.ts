@@ -2,8 +2,8 @@
 
 import { rm, writeFile } from 'node:fs/promises';
 import { expect, onTestFinished, test } from 'vitest';
-import { newId } from '../../src/base/ids.ts';
 import { systemRandom } from '../../src/base/random.ts';
+import { newId } from '../../src/contracts/storage/ids.ts';
 import { missingMark } from '../../src/store/catalog/history.ts';
 import { attachmentKey } from '../../src/store/catalog/records/attachment.ts';
 import { startEtcd } from '../../tools/engines/etcd.ts';

@@ -7,7 +7,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { libc } from '../../src/base/libc.ts';
+import { libc } from '../../src/base/os/libc.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { MiB } from '../../src/base/units.ts';
 import { S3Client } from '../support/client.ts';

@@ -2,15 +2,16 @@
  * One run of the server, from its start until it is killed. It uses the real modules, connected like in
  * server/start.ts, with the disks, the database and the clock of the simulated machine.
  */
-import type { BlockAddress } from '../../src/base/block-address.ts';
-import { BlockMemory } from '../../src/base/block-memory.ts';
+
 import { isCopysetError } from '../../src/base/errors.ts';
-import type { VolumeId } from '../../src/base/ids.ts';
 import { Jobs, type JobWork } from '../../src/base/jobs/jobs.ts';
 import { type BackgroundJob, JobRunner } from '../../src/base/jobs/runner.ts';
+import { BlockMemory } from '../../src/base/memory/block-memory.ts';
 import { createLog, type Log } from '../../src/base/observe/log.ts';
 import { MetricRegistry } from '../../src/base/observe/metrics/registry.ts';
 import { type Random, seededRandom } from '../../src/base/random.ts';
+import type { BlockAddress } from '../../src/contracts/storage/block-address.ts';
+import type { VolumeId } from '../../src/contracts/storage/ids.ts';
 import { MemoryCache } from '../../src/store/cache/memory-cache.ts';
 import { continueStamps } from '../../src/store/catalog/stamps.ts';
 import { limitDisk } from '../../src/store/disk/calls.ts';

@@ -1,7 +1,7 @@
 /** What the clients, faults and checks of one seed share: the machine, the running server, the model and the counts. */
 
-import type { ErasureCode } from '../../src/base/erasure-code.ts';
 import { type Random, seededRandom } from '../../src/base/random.ts';
+import type { ErasureCode } from '../../src/contracts/storage/erasure-code.ts';
 import { firstCodedSeed } from '../support/seeds.ts';
 import type { SimClock } from '../support/sim-clock.ts';
 import { Life } from './life.ts';

@@ -5,8 +5,8 @@
 import { expect, test } from 'vitest';
 import { equalBytes } from '../../src/base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../src/base/errors.ts';
-import { newId, type UploadId } from '../../src/base/ids.ts';
 import { pick } from '../../src/base/random.ts';
+import { newId, type UploadId } from '../../src/contracts/storage/ids.ts';
 import { changeBucket } from '../../src/store/catalog/buckets.ts';
 import { addUpload, putPart, removeUpload } from '../../src/store/catalog/parts.ts';
 import { planUsage, quotaUsage } from '../../src/store/catalog/quotas.ts';

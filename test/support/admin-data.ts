@@ -6,10 +6,10 @@ import type {
   JobProgress,
   StoreStatus,
   VolumeStatus,
-} from '../../src/clients/admin/contract.ts';
-import { issue } from '../../src/clients/admin/issues.ts';
-import type { BlockCopies, CopyState } from '../../src/clients/admin/object-data.ts';
-import type { BucketReplicationStatus, LinkStatus } from '../../src/clients/admin/replication-status.ts';
+} from '../../src/contracts/admin/contract.ts';
+import { issue } from '../../src/contracts/admin/issues.ts';
+import type { BlockCopies, CopyState } from '../../src/contracts/admin/object-data.ts';
+import type { BucketReplicationStatus, LinkStatus } from '../../src/contracts/admin/replication-status.ts';
 
 export const volume = (id: string): VolumeStatus => ({
   id: id.repeat(16),

@@ -6,8 +6,8 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect } from 'vitest';
 import type { Advice, CatalogFinding } from '../../src/cli/doctor/recovery-advice.ts';
-import type { IssueCode } from '../../src/clients/admin/issue-codes.ts';
-import type { Issue } from '../../src/clients/admin/issues.ts';
+import type { IssueCode } from '../../src/contracts/admin/issue-codes.ts';
+import type { Issue } from '../../src/contracts/admin/issues.ts';
 import { runWithText } from './run-command.ts';
 import { wordsOf } from './shell-words.ts';
 

@@ -1,6 +1,6 @@
 /** Request bodies for tests, and reading responses completely. */
 
-import type { PooledBuffer } from '../../src/base/byte-source.ts';
+import type { PooledBuffer } from '../../src/base/streams/byte-source.ts';
 import type { Body, ObjectReader } from '../../src/store/object/store.ts';
 
 /** A body in pieces of an odd size, so that cutting blocks is tested. */

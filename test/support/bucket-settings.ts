@@ -1,7 +1,7 @@
 /** Random bucket settings, so that random tests meet every feature together with every other. */
 
-import { eventNames } from '../../src/base/notifications.ts';
 import { pick, type Random } from '../../src/base/random.ts';
+import { eventNames } from '../../src/contracts/s3/notifications.ts';
 import { changeBucket } from '../../src/store/catalog/buckets.ts';
 import { setQuota } from '../../src/store/catalog/quotas.ts';
 import { lifecycleOf } from './lifecycle.ts';

@@ -1,10 +1,10 @@
 /** Helpers for tests of erasure coding: a coded class in a site in memory, and ways to spoil its fragments. */
 
 import { present } from '../../src/base/assert.ts';
-import type { BlockAddress } from '../../src/base/block-address.ts';
-import { partitionOf } from '../../src/base/block-name.ts';
-import { fragmentCount, parseCode } from '../../src/base/erasure-code.ts';
-import type { VolumeId } from '../../src/base/ids.ts';
+import type { BlockAddress } from '../../src/contracts/storage/block-address.ts';
+import { partitionOf } from '../../src/contracts/storage/block-name.ts';
+import { fragmentCount, parseCode } from '../../src/contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../src/contracts/storage/ids.ts';
 import { changePlacement, readLayout } from '../../src/store/catalog/placement.ts';
 import { codedLayout, type Slot } from '../../src/store/layout/layout.ts';
 import type { CodedBlock } from '../../src/store/replica/coded/fragments.ts';

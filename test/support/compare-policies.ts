@@ -3,9 +3,9 @@ import { createValidatedPolicy } from '@cloud-copilot/iam-policy';
 import { runUnsafeSimulation } from '@cloud-copilot/iam-simulate';
 import { expect } from 'vitest';
 import { pick, type Random, seededRandom } from '../../src/base/random.ts';
-import type { Action, ContextKey } from '../../src/store/access/action.ts';
+import type { Action, ContextKey } from '../../src/contracts/policy/action.ts';
+import { parseKeyPolicy, parsePolicy } from '../../src/contracts/policy/policy.ts';
 import { type Decision, decide } from '../../src/store/access/decide.ts';
-import { parseKeyPolicy, parsePolicy } from '../../src/store/access/policy.ts';
 
 const accountId = '123456789012';
 const ann = `arn:aws:iam::${accountId}:user/ann`;

@@ -1,4 +1,4 @@
-import type { BlockAddress } from '../../src/base/block-address.ts';
+import type { BlockAddress } from '../../src/contracts/storage/block-address.ts';
 import type { Volume } from '../../src/store/volume/volume.ts';
 
 /** Deletes a block with a new token. Returns whether it was deleted. */

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import { connectAdmin } from '../../src/clients/admin/client.ts';
-import type { StoreStatus } from '../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../src/contracts/admin/contract.ts';
 
 const projectRoot = fileURLToPath(new URL('../..', import.meta.url));
 

@@ -2,9 +2,9 @@
 import { expect, test } from 'vitest';
 import { equalBytes } from '../../src/base/bytes.ts';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
-import { newId, type StoreId, type VolumeId } from '../../src/base/ids.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { MiB } from '../../src/base/units.ts';
+import { newId, type StoreId, type VolumeId } from '../../src/contracts/storage/ids.ts';
 import type { RpcConnection } from '../../src/store/rpc/rpc.ts';
 import { driverOf, openDirectReader } from '../../src/store/startup/volumes/volume-drivers.ts';
 import { nodeVolume } from '../../src/store/volume/node/node-volume.ts';

@@ -2,7 +2,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import { compareBytes, concatBytes, hex, utf8 } from '../../src/base/bytes.ts';
-import type { StoreId } from '../../src/base/ids.ts';
+import type { StoreId } from '../../src/contracts/storage/ids.ts';
 import { storeCodec, storeKey } from '../../src/store/catalog/records/store-entry.ts';
 import type { Kv, Put } from '../../src/store/kv/kv.ts';
 import { Fields, listOf, uint } from '../../src/store/migrations/records/tags.ts';

@@ -1,13 +1,13 @@
 /** Volumes on the real disk, for tests of shared file ranges. */
 import { readSync } from 'node:fs';
-import type { BlockMemory } from '../../src/base/block-memory.ts';
 import { systemClock } from '../../src/base/clock.ts';
-import type { StoreId, VolumeId } from '../../src/base/ids.ts';
-import type { FilePiece } from '../../src/base/piece.ts';
+import type { BlockMemory } from '../../src/base/memory/block-memory.ts';
 import { systemRandom } from '../../src/base/random.ts';
+import type { StoreId, VolumeId } from '../../src/contracts/storage/ids.ts';
 import { openOsDisk } from '../../src/store/disk/os/os-disk.ts';
 import { buffersOf } from '../../src/store/object/send/read-pieces.ts';
 import type { ObjectBody } from '../../src/store/object/store.ts';
+import type { FilePiece } from '../../src/store/replica/piece.ts';
 import { createFileVolume, openFileVolume } from '../../src/store/volume/file/open-file-volume.ts';
 import { KnownDamage } from '../../src/store/volume/known-damage.ts';
 import type { Volume } from '../../src/store/volume/volume.ts';

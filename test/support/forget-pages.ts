@@ -1,7 +1,7 @@
 /** Removes pages from the page cache, so that a test reads from the disk. */
 import { execFileSync } from 'node:child_process';
 import { closeSync, openSync, statSync } from 'node:fs';
-import { libc, pageBytes } from '../../src/base/libc.ts';
+import { libc, pageBytes } from '../../src/base/os/libc.ts';
 
 const maxAttempts = 100;
 

@@ -3,7 +3,7 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { type AdminClient, connectAdmin } from '../../src/clients/admin/client.ts';
-import type { BucketReplicationStatus, LinkStatus } from '../../src/clients/admin/replication-status.ts';
+import type { BucketReplicationStatus, LinkStatus } from '../../src/contracts/admin/replication-status.ts';
 import { whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../tools/engines/postgres.ts';
 import { launchSingleEtcd, launchSinglePostgres } from '../store/cluster/machines/databases.ts';

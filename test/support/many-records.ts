@@ -1,7 +1,7 @@
 /** Writes large numbers of records straight into a catalog, because as many requests would take too long. */
 import { present } from '../../src/base/assert.ts';
 import { mapBounded } from '../../src/base/async/promises.ts';
-import type { UploadId } from '../../src/base/ids.ts';
+import type { UploadId } from '../../src/contracts/storage/ids.ts';
 import { findBucket } from '../../src/store/catalog/buckets.ts';
 import { partCodec, partKey } from '../../src/store/catalog/records/part.ts';
 import { type VersionRecord, versionCodec, versionKey } from '../../src/store/catalog/records/version.ts';

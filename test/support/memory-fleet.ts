@@ -2,11 +2,11 @@
 import { present } from '../../src/base/assert.ts';
 import { type CallOptions, raceAbort } from '../../src/base/async/abort.ts';
 import { mapBounded } from '../../src/base/async/promises.ts';
-import { BlockMemory } from '../../src/base/block-memory.ts';
-import { nameBlock } from '../../src/base/block-name.ts';
 import { concatBytes, equalBytes } from '../../src/base/bytes.ts';
 import { CopysetError } from '../../src/base/errors.ts';
+import { BlockMemory } from '../../src/base/memory/block-memory.ts';
 import { silentLog as log } from '../../src/base/observe/log.ts';
+import { nameBlock } from '../../src/contracts/storage/block-name.ts';
 import { BlockCache, spaceFor } from '../../src/features/edge/block-cache.ts';
 import { Fleet } from '../../src/features/edge/fleet/fleet.ts';
 import { memberHandlers } from '../../src/features/edge/fleet/handlers.ts';

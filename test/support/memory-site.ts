@@ -1,13 +1,13 @@
 /** A site that has only its group: the real code on a catalog in memory, with TLS on the loopback interface. */
 
-import { nameAlgorithm } from '../../src/base/block-name.ts';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
-import { lowestFormatLevel } from '../../src/base/format-level.ts';
-import { newId, type StoreId } from '../../src/base/ids.ts';
 import { JobRunner } from '../../src/base/jobs/runner.ts';
 import { createLog } from '../../src/base/observe/log.ts';
 import { systemRandom as random } from '../../src/base/random.ts';
-import type { GroupService, GroupStatus } from '../../src/clients/admin/group-service.ts';
+import type { GroupService, GroupStatus } from '../../src/contracts/admin/group-service.ts';
+import { nameAlgorithm } from '../../src/contracts/storage/block-name.ts';
+import { lowestFormatLevel } from '../../src/contracts/storage/format-level.ts';
+import { newId, type StoreId } from '../../src/contracts/storage/ids.ts';
 import { Group } from '../../src/features/sites/group/group.ts';
 import { type AccessKey, type Account, SecretBox } from '../../src/store/access/credentials.ts';
 import { openDataKey } from '../../src/store/access/data-key.ts';

@@ -2,12 +2,12 @@
 
 import { MemoryBudget } from '../../src/base/async/memory-budget.ts';
 import { newTransferPermits } from '../../src/base/async/transfer-permits.ts';
-import { BlockMemory } from '../../src/base/block-memory.ts';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { KeyRing } from '../../src/base/encryption/key-ring.ts';
 import { newMasterKeys } from '../../src/base/encryption/master-keys.ts';
-import { newId, type VolumeId } from '../../src/base/ids.ts';
+import { BlockMemory } from '../../src/base/memory/block-memory.ts';
 import { type Random, seededRandom, systemRandom } from '../../src/base/random.ts';
+import { newId, type VolumeId } from '../../src/contracts/storage/ids.ts';
 import { checkpointCalls } from '../../src/features/checkpoints/questions.ts';
 import type { CacheTier } from '../../src/store/cache/cache-tier.ts';
 import { MemoryCache } from '../../src/store/cache/memory-cache.ts';

@@ -1,10 +1,10 @@
 /** One block with the code 4+2 on eight volumes in memory, for tests that move, damage and delete its fragments. */
 import { present } from '../../src/base/assert.ts';
-import type { BlockAddress } from '../../src/base/block-address.ts';
-import { nameBlock, partitionCount, partitionOf } from '../../src/base/block-name.ts';
-import { codedClassId } from '../../src/base/erasure-code.ts';
-import type { VolumeId } from '../../src/base/ids.ts';
 import { seededRandom } from '../../src/base/random.ts';
+import type { BlockAddress } from '../../src/contracts/storage/block-address.ts';
+import { nameBlock, partitionCount, partitionOf } from '../../src/contracts/storage/block-name.ts';
+import { codedClassId } from '../../src/contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../src/contracts/storage/ids.ts';
 import { changePlacement, readLayout } from '../../src/store/catalog/placement.ts';
 import type { VolumeState } from '../../src/store/catalog/records/volume-entry.ts';
 import { findRepair } from '../../src/store/catalog/repair-queue.ts';

@@ -1,7 +1,7 @@
 /** Nodes that write to one bucket of an in-memory catalog. Each call of the catalog takes simulated time. */
 import { toCopysetError } from '../../src/base/errors.ts';
-import type { BucketId, ProcessId } from '../../src/base/ids.ts';
 import { seededRandom } from '../../src/base/random.ts';
+import type { BucketId, ProcessId } from '../../src/contracts/storage/ids.ts';
 import { addBucket, findBucket } from '../../src/store/catalog/buckets.ts';
 import { setQuota } from '../../src/store/catalog/quotas.ts';
 import { epochKey } from '../../src/store/catalog/records/layout-entry.ts';

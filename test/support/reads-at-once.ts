@@ -5,7 +5,7 @@
 import { closeSync, mkdtempSync, openSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { libc } from '../../src/base/libc.ts';
+import { libc } from '../../src/base/os/libc.ts';
 
 export function readsAtOnce(): boolean {
   const directory = mkdtempSync(join(tmpdir(), 'copyset-at-once-'));

@@ -1,6 +1,6 @@
 /** Helpers for tests of repair: store single blocks in a site in memory, find their copies, damage them. */
-import type { BlockAddress } from '../../src/base/block-address.ts';
-import type { VolumeId } from '../../src/base/ids.ts';
+import type { BlockAddress } from '../../src/contracts/storage/block-address.ts';
+import type { VolumeId } from '../../src/contracts/storage/ids.ts';
 import { copysetOf } from '../../src/store/layout/layout.ts';
 import type { BlockLocation } from '../../src/store/replica/block-store.ts';
 import type { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';

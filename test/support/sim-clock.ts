@@ -4,9 +4,9 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type CallOptions, raceAbort } from '../../src/base/async/abort.ts';
-import { threadTime } from '../../src/base/async/thread-time.ts';
 import type { Clock } from '../../src/base/clock.ts';
 import { CopysetError } from '../../src/base/errors.ts';
+import { threadTime } from '../../src/base/teams/thread-time.ts';
 
 type Timer = { readonly atMs: number; readonly number: number; readonly wake: () => void; cancelled: boolean };
 

@@ -2,8 +2,8 @@
 import { createCipheriv } from 'node:crypto';
 import { readdir, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { encodeAddress } from '../../src/base/block-address.ts';
 import { MiB } from '../../src/base/units.ts';
+import { encodeAddress } from '../../src/contracts/storage/block-address.ts';
 import { openOsDisk } from '../../src/store/disk/os/os-disk.ts';
 import { readVolumeIdentity } from '../../src/store/volume/file/open-file-volume.ts';
 import { segmentPath, segmentsPath, sidecarPath } from '../../src/store/volume/file/paths.ts';

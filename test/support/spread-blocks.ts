@@ -1,9 +1,9 @@
 /** Blocks on twelve volumes in memory, so that each volume has only some of the partitions. */
 import { vi } from 'vitest';
 import { present } from '../../src/base/assert.ts';
-import type { BlockAddress } from '../../src/base/block-address.ts';
-import { partitionOf } from '../../src/base/block-name.ts';
-import type { VolumeId } from '../../src/base/ids.ts';
+import type { BlockAddress } from '../../src/contracts/storage/block-address.ts';
+import { partitionOf } from '../../src/contracts/storage/block-name.ts';
+import type { VolumeId } from '../../src/contracts/storage/ids.ts';
 import { scanRepairQueue } from '../../src/store/catalog/repair-queue.ts';
 import { copysetOf } from '../../src/store/layout/layout.ts';
 import { setVolumeState } from '../../src/store/replica/change-volumes.ts';

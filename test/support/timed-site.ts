@@ -2,12 +2,13 @@
  * One node's view of a site whose volumes are in memory, in simulated time. Each volume is behind a fault wrapper, and
  * a test can change how long its calls take.
  */
-import type { BlockAddress } from '../../src/base/block-address.ts';
-import { BlockMemory } from '../../src/base/block-memory.ts';
+
 import type { Clock } from '../../src/base/clock.ts';
 import { FaultSchedule } from '../../src/base/fault-schedule.ts';
-import { newId, type VolumeId } from '../../src/base/ids.ts';
+import { BlockMemory } from '../../src/base/memory/block-memory.ts';
 import { seededRandom } from '../../src/base/random.ts';
+import type { BlockAddress } from '../../src/contracts/storage/block-address.ts';
+import { newId, type VolumeId } from '../../src/contracts/storage/ids.ts';
 import { MemoryCache } from '../../src/store/cache/memory-cache.ts';
 import { Stamps } from '../../src/store/catalog/stamps.ts';
 import { MemoryKv } from '../../src/store/kv/memory/memory-kv.ts';

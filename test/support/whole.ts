@@ -1,5 +1,5 @@
 /** Most test stores lie on one disk, or have one server for their catalog, so they can be whole but never safe. */
-import type { Safety } from '../../src/clients/admin/contract.ts';
+import type { Safety } from '../../src/contracts/admin/contract.ts';
 
 /** Whether all configured copies exist. */
 export function isWhole(safety: Safety | undefined): safety is 'safe' | 'exposed' {

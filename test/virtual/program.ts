@@ -1,5 +1,5 @@
 /** Runs `copyset` in simulated processes. Import this file only after `installPlatform`. */
-import { threadTime, threadTimeOf } from '../../src/base/async/thread-time.ts';
+import { threadTime, threadTimeOf } from '../../src/base/teams/thread-time.ts';
 import { runProgram } from '../../src/cli/program.ts';
 import type { Terminal } from '../../src/clients/terminal/terminal.ts';
 import { ThreadShares } from '../../src/store/disk/os/thread-shares.ts';

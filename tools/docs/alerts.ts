@@ -1,6 +1,6 @@
 /** Prints an alert rule and a runbook for each code of `status`. */
 import { posix } from 'node:path';
-import { issueCodes } from '../../src/clients/admin/issue-codes.ts';
+import { issueCodes } from '../../src/contracts/admin/issue-codes.ts';
 
 const installedRunbooks = '/usr/share/doc/copyset/docs/reference/status-codes.md';
 

@@ -6,7 +6,7 @@
 
 import { readFile, writeFile } from 'node:fs/promises';
 import { errorCodes } from '../../src/base/errors.ts';
-import { operationNames, operationOf } from '../../src/clients/admin/operations.ts';
+import { operationNames, operationOf } from '../../src/contracts/admin/operations.ts';
 import { routes } from '../../src/features/hub/routes.ts';
 import { folders, modules } from '../layers.ts';
 import { root } from '../process.ts';

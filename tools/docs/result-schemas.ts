@@ -13,7 +13,7 @@ import {
   type Symbol as TypeSymbol,
 } from 'typescript/sync';
 import { present } from '../../src/base/assert.ts';
-import { operationNames } from '../../src/clients/admin/operations.ts';
+import { operationNames } from '../../src/contracts/admin/operations.ts';
 import { root } from '../process.ts';
 
 export const resultSchemasPath = 'src/api/admin/http/generated/results.json';
@@ -26,7 +26,7 @@ export function printResultSchemas(): string {
   const api = cleanup.adopt(new API({ cwd: root }), (each) => each.close());
   const [project] = api.createSnapshot({ openProjects: [`${root}tools/docs/tsconfig.results.json`] }).getProjects();
   const { checker, program } = present(project, 'the TypeScript project');
-  const file = present(program.getSourceFile(`${root}src/clients/admin/contract.ts`), 'the contract');
+  const file = present(program.getSourceFile(`${root}src/contracts/admin/contract.ts`), 'the contract');
   const module = present(checker.getSymbolAtLocation(file), 'the module of the contract');
   const service = present(checker.getMemberInModuleExports(module, 'AdminService'), 'AdminService');
   const converter = new Converter(checker);

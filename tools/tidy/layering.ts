@@ -57,7 +57,8 @@ function problemOfFolders(module: string, imported: string): string | undefined 
 }
 
 function problemOfModules(module: string, imported: string): string | undefined {
-  if (folderOf(imported) === 'base' && folderOf(module) !== 'base') return undefined;
+  const folder = folderOf(imported);
+  if (['base', 'contracts'].includes(folder) && folder !== folderOf(module)) return undefined;
   const allowed = ['base', ...(modules[module]?.imports ?? [])];
   if (allowed.includes(imported)) return undefined;
   return `${module} may not import ${imported}; it may import: ${allowed.join(', ')}`;

@@ -49,7 +49,7 @@ describe('layers', () => {
     expect(messages('src/helpers/x.ts', '')).toEqual(['the file is in no module of tools/layers.ts']);
   });
 
-  test('src has exactly the seven folders', () => {
+  test('src has exactly the eight folders', () => {
     expect(readdirSync(`${root}src`).sort()).toEqual(Object.keys(folders).sort());
   });
 

@@ -1,6 +1,6 @@
 /** The cells that the lists of keys and of roles have in common. */
 import { Anchor } from '@mantine/core';
-import type { AccessKeyStatus } from '../../../src/clients/admin/contract.ts';
+import type { AccessKeyStatus } from '../../../src/contracts/admin/contract.ts';
 import { Dialog } from '../../ui/action-dialog.tsx';
 import { useParameter } from '../../ui/actions.tsx';
 import { Command } from '../../ui/command.tsx';

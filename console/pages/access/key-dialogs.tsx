@@ -2,7 +2,7 @@
 import { Text, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
 import { sh } from '../../../src/base/shell.ts';
-import type { AccessKeyStatus } from '../../../src/clients/admin/contract.ts';
+import type { AccessKeyStatus } from '../../../src/contracts/admin/contract.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { useSession } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

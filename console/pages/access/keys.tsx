@@ -2,7 +2,7 @@
 
 import { Box } from '@mantine/core';
 import { KeyRound } from 'lucide-react';
-import type { AccessKeyStatus } from '../../../src/clients/admin/contract.ts';
+import type { AccessKeyStatus } from '../../../src/contracts/admin/contract.ts';
 import { useAdmin } from '../../api/admin.ts';
 import { useSession } from '../../api/session.ts';
 import { type Action, ActionButton, ActionMenu, useParameter } from '../../ui/actions.tsx';

@@ -2,11 +2,11 @@
 import { NumberInput, SimpleGrid, Text } from '@mantine/core';
 import { useState } from 'react';
 import { sh } from '../../../src/base/shell.ts';
-import type { TeamLimits } from '../../../src/base/team.ts';
+import type { TeamLimits } from '../../../src/base/teams/team.ts';
 import { MiB } from '../../../src/base/units.ts';
-import type { AccessKeyStatus } from '../../../src/clients/admin/contract.ts';
-import type { RoleStatus } from '../../../src/clients/admin/role-service.ts';
 import { describeLimits } from '../../../src/clients/terminal/describe-limits.ts';
+import type { AccessKeyStatus } from '../../../src/contracts/admin/contract.ts';
+import type { RoleStatus } from '../../../src/contracts/admin/role-service.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import type { Action } from '../../ui/actions.tsx';

@@ -2,7 +2,7 @@
 import { SimpleGrid, Textarea, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
 import { sh, withFlags } from '../../../src/base/shell.ts';
-import type { RoleStatus } from '../../../src/clients/admin/role-service.ts';
+import type { RoleStatus } from '../../../src/contracts/admin/role-service.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { PolicyEditor, usePolicyDraft } from './policy-editor.tsx';

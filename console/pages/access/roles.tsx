@@ -2,8 +2,8 @@
 import { Text } from '@mantine/core';
 import { Users } from 'lucide-react';
 import { sh } from '../../../src/base/shell.ts';
-import type { RoleStatus } from '../../../src/clients/admin/role-service.ts';
 import { describeMembers } from '../../../src/clients/terminal/describe-role.ts';
+import type { RoleStatus } from '../../../src/contracts/admin/role-service.ts';
 import { callAdmin, useAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionButton, ActionMenu } from '../../ui/actions.tsx';

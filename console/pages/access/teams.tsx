@@ -1,7 +1,7 @@
 /** The teams that have caused the most load in the last minute. */
 import { Text } from '@mantine/core';
-import type { TeamUsage } from '../../../src/clients/admin/teams.ts';
 import { printBytes, printCount } from '../../../src/clients/terminal/print.ts';
+import type { TeamUsage } from '../../../src/contracts/admin/teams.ts';
 import { useAdmin, useStatus } from '../../api/admin.ts';
 import { ActionMenu } from '../../ui/actions.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';

@@ -2,10 +2,10 @@
 import { List, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
 import { useEffect, useState } from 'react';
-import { counted } from '../../../src/base/counted.ts';
 import { sh } from '../../../src/base/shell.ts';
-import type { BackupProgress, SnapshotStatus } from '../../../src/clients/admin/backup-service.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
+import type { BackupProgress, SnapshotStatus } from '../../../src/contracts/admin/backup-service.ts';
 import { callAdmin, type FollowedJob, streamAdmin, useJob } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { BucketInput } from '../../ui/bucket-input.tsx';

@@ -1,14 +1,14 @@
 /** The state of the backups, and their snapshots. */
 import { Group, Stack, Text } from '@mantine/core';
 import { Archive } from 'lucide-react';
-import { counted } from '../../../src/base/counted.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import {
   type BackupProgress,
   type BackupStatus,
   describeKeys,
   type RunStatus,
-} from '../../../src/clients/admin/backup-service.ts';
-import type { JobKind, JobProgress } from '../../../src/clients/admin/contract.ts';
+} from '../../../src/contracts/admin/backup-service.ts';
+import type { JobKind, JobProgress } from '../../../src/contracts/admin/contract.ts';
 import { streamAdmin, useJob, useStatus } from '../../api/admin.ts';
 import { isDenied } from '../../api/request.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

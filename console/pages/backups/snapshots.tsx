@@ -2,14 +2,14 @@
 import { Box, Button, Group, Text } from '@mantine/core';
 import { useDidUpdate } from '@mantine/hooks';
 import { Archive } from 'lucide-react';
-import { counted } from '../../../src/base/counted.ts';
+import { counted } from '../../../src/base/text/counted.ts';
+import { printBytes, printCount } from '../../../src/clients/terminal/print.ts';
 import type {
   BackupProgress,
   BackupStatus,
   SnapshotList,
   SnapshotStatus,
-} from '../../../src/clients/admin/backup-service.ts';
-import { printBytes, printCount } from '../../../src/clients/terminal/print.ts';
+} from '../../../src/contracts/admin/backup-service.ts';
 import { type FollowedJob, useAdmin } from '../../api/admin.ts';
 import { ActionButton, useParameter } from '../../ui/actions.tsx';
 import { Ago, type Column, DataTable, timeOf } from '../../ui/data.tsx';

@@ -1,7 +1,7 @@
 /** The addresses of the page Models, and the lines that point Hugging Face clients to a bucket. */
 
 import { sh } from '../../../src/base/shell.ts';
-import { hubEndpoint } from '../../../src/clients/hub/format/layout.ts';
+import { hubEndpoint } from '../../../src/contracts/hub/layout.ts';
 
 type View = { readonly repository?: string; readonly revision?: string };
 

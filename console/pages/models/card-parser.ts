@@ -4,8 +4,8 @@
  */
 import { Parser } from 'htmlparser2';
 import MarkdownIt from 'markdown-it';
-import { detailsOfFiles, splitCard } from '../../../src/clients/hub/format/card.ts';
-import type { Details } from '../../../src/clients/hub/format/details.ts';
+import { detailsOfFiles, splitCard } from '../../../src/contracts/hub/card.ts';
+import type { Details } from '../../../src/contracts/hub/details.ts';
 
 export type CardElement = {
   readonly tag: string;

@@ -10,9 +10,9 @@ import {
   readRevision,
   repositoryRoots,
   type StoredRepository,
-} from '../../../src/clients/hub/format/browse.ts';
-import type { Commit } from '../../../src/clients/hub/format/documents.ts';
-import { type RepositoryPlace, repositoryPrefix, revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
+} from '../../../src/contracts/hub/browse.ts';
+import type { Commit } from '../../../src/contracts/hub/documents.ts';
+import { type RepositoryPlace, repositoryPrefix, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { type Cursor, headObject, type Listing, listObjects } from '../../api/objects.ts';
 import { isDenied } from '../../api/request.ts';
 import { isMissing, requirePermission, s3 } from '../../api/s3.ts';

@@ -2,9 +2,9 @@
 import { Anchor, Box, Button, Group } from '@mantine/core';
 import { useState } from 'react';
 import { Link } from 'wouter';
-import { printName, refsTo, totalBytes } from '../../../src/clients/hub/format/browse.ts';
-import type { Commit } from '../../../src/clients/hub/format/documents.ts';
 import { printBytes, printLine } from '../../../src/clients/terminal/print.ts';
+import { printName, refsTo, totalBytes } from '../../../src/contracts/hub/browse.ts';
+import type { Commit } from '../../../src/contracts/hub/documents.ts';
 import { Ago, type Column, DataTable } from '../../ui/data.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { Named } from '../../ui/named.tsx';

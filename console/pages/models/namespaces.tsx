@@ -1,7 +1,7 @@
 /** Shows which namespaces of a hub are local. */
 import { Stack } from '@mantine/core';
 import { sh } from '../../../src/base/shell.ts';
-import type { NamespaceEntry } from '../../../src/clients/hub/format/namespaces.ts';
+import type { NamespaceEntry } from '../../../src/contracts/hub/namespaces.ts';
 import { useAdmin } from '../../api/admin.ts';
 import { useCan } from '../../api/session.ts';
 import { Command } from '../../ui/command.tsx';

@@ -2,8 +2,9 @@
 import { Anchor, Group, NativeSelect, Stack } from '@mantine/core';
 import { Boxes } from 'lucide-react';
 import { Link, useLocation } from 'wouter';
-import { counted } from '../../../src/base/counted.ts';
 import { sh } from '../../../src/base/shell.ts';
+import { counted } from '../../../src/base/text/counted.ts';
+import { printBytes, printLine } from '../../../src/clients/terminal/print.ts';
 import {
   type BucketReader,
   findRepository,
@@ -12,9 +13,8 @@ import {
   readRevision,
   refsTo,
   totalBytes,
-} from '../../../src/clients/hub/format/browse.ts';
-import { repositoryPrefix, revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
-import { printBytes, printLine } from '../../../src/clients/terminal/print.ts';
+} from '../../../src/contracts/hub/browse.ts';
+import { repositoryPrefix, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { useBucket } from '../../api/buckets.ts';
 import { useSession } from '../../api/session.ts';
 import { Command } from '../../ui/command.tsx';

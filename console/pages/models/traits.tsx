@@ -1,5 +1,5 @@
 import { Group } from '@mantine/core';
-import { type StoredRepository, traitsOf } from '../../../src/clients/hub/format/browse.ts';
+import { type StoredRepository, traitsOf } from '../../../src/contracts/hub/browse.ts';
 import { Badge, type Tone } from '../../ui/state.tsx';
 
 const tones: Readonly<Record<string, Tone>> = { mirror: 'accent', private: 'warn', gated: 'warn' };

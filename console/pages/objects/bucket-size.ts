@@ -1,4 +1,4 @@
-import type { BucketStatus } from '../../../src/clients/admin/contract.ts';
+import type { BucketStatus } from '../../../src/contracts/admin/contract.ts';
 
 /** Marks a number of a large bucket, which is not exact. */
 export function approximate({ sizeIs }: Pick<BucketStatus, 'sizeIs'>, text: string): string {

@@ -3,7 +3,7 @@ import { NativeSelect, Stack, Text } from '@mantine/core';
 import { useRef, useState } from 'react';
 import { useLocation } from 'wouter';
 import { sh } from '../../../src/base/shell.ts';
-import { consolePaths, type ShareLink, type ShareRequest } from '../../../src/clients/admin/console-contract.ts';
+import { consolePaths, type ShareLink, type ShareRequest } from '../../../src/contracts/admin/console-contract.ts';
 import { useDocument } from '../../api/buckets.ts';
 import type { ObjectRef } from '../../api/objects.ts';
 import { post } from '../../api/request.ts';

@@ -5,7 +5,7 @@ import { useVirtualizer } from '@tanstack/react-virtual';
 import { File, Folder } from 'lucide-react';
 import { type KeyboardEvent, type ReactNode, type Ref, useEffect, useMemo, useRef } from 'react';
 import { Link } from 'wouter';
-import { counted } from '../../../src/base/counted.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes, printLine } from '../../../src/clients/terminal/print.ts';
 import { type Cursor, type ListedObject, type Listing, listObjects } from '../../api/objects.ts';
 import { requirePermission } from '../../api/s3.ts';

@@ -1,8 +1,8 @@
 import { Group, Text } from '@mantine/core';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import { withVolumeNames } from '../../../src/clients/admin/volume-names.ts';
 import { describeForecast } from '../../../src/clients/terminal/describe-forecast.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import { withVolumeNames } from '../../../src/contracts/admin/volume-names.ts';
 import { Section } from '../../ui/page.tsx';
 import { sentence } from '../../ui/prose.tsx';
 import { Meter } from '../../ui/state.tsx';

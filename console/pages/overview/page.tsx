@@ -2,7 +2,7 @@
 import { Box, Button, Group, Stack, Text } from '@mantine/core';
 import { ScanSearch, ShieldAlert, ShieldCheck, ShieldQuestionMark, ShieldX } from 'lucide-react';
 import { type ReactNode, useState } from 'react';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { type FollowedJob, streamAdmin, useJob, useStatus } from '../../api/admin.ts';
 import { isDenied } from '../../api/request.ts';
 import { useCan } from '../../api/session.ts';

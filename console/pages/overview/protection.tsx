@@ -3,10 +3,10 @@ import { Anchor, Group, SimpleGrid, Stack, Text, Title } from '@mantine/core';
 import { Archive, Globe, HardDrive, type LucideIcon } from 'lucide-react';
 import type { ReactNode } from 'react';
 import { Link } from 'wouter';
-import { counted } from '../../../src/base/counted.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import { linksOf } from '../../../src/clients/admin/replication-status.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { printDuration } from '../../../src/clients/terminal/print.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import { linksOf } from '../../../src/contracts/admin/replication-status.ts';
 import { Ago } from '../../ui/data.tsx';
 import { Badge, type Tone } from '../../ui/state.tsx';
 

@@ -1,7 +1,7 @@
 /** The bucket's policy and its CORS rules. */
 import { Button, Checkbox, Group, Text, Textarea, TextInput } from '@mantine/core';
 import { useState } from 'react';
-import { counted } from '../../../src/base/counted.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import type { CorsRule } from '../../api/buckets.ts';
 import { s3Xml, useS3 } from '../../api/s3.ts';
 import { textOf } from '../../api/xml.ts';

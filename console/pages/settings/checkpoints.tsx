@@ -1,9 +1,9 @@
 /** Checkpoint rules. They are added on the command line, which first shows what a rule would delete. */
 import { Text } from '@mantine/core';
-import { type CheckpointRule, defaultGraceMs } from '../../../src/base/checkpoints/contract.ts';
-import { counted } from '../../../src/base/counted.ts';
 import { sh } from '../../../src/base/shell.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { printCount, printDuration, printLine } from '../../../src/clients/terminal/print.ts';
+import { type CheckpointRule, defaultGraceMs } from '../../../src/contracts/checkpoints/contract.ts';
 import { putActionOf } from '../../api/buckets.ts';
 import { removeCheckpointRule, useCheckpointRules } from '../../api/checkpoints.ts';
 import { useCan } from '../../api/session.ts';

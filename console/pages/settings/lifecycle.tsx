@@ -2,7 +2,7 @@
 import { Button, Group, Text, TextInput } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { useState } from 'react';
-import { counted } from '../../../src/base/counted.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes, printLine } from '../../../src/clients/terminal/print.ts';
 import { streamAdmin } from '../../api/admin.ts';
 import { type LifecycleRule, printDocument } from '../../api/buckets.ts';

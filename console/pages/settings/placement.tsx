@@ -1,11 +1,11 @@
 /** Which copies or fragments a bucket has, where they are, and how much it may hold. */
 import { Box, Group, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useState } from 'react';
-import { counted } from '../../../src/base/counted.ts';
-import { parseCode } from '../../../src/base/erasure-code.ts';
 import { sh } from '../../../src/base/shell.ts';
-import type { BucketStatus, JobProgress } from '../../../src/clients/admin/contract.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
+import type { BucketStatus, JobProgress } from '../../../src/contracts/admin/contract.ts';
+import { parseCode } from '../../../src/contracts/storage/erasure-code.ts';
 import { callAdmin, type FollowedJob, streamAdmin, useJob, useStatus } from '../../api/admin.ts';
 import { useCan } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

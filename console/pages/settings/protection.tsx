@@ -1,8 +1,8 @@
 /** Versioning, object lock and default encryption. */
 import { Group, NativeSelect, Radio, Stack, Text, TextInput } from '@mantine/core';
 import { useState } from 'react';
-import { counted } from '../../../src/base/counted.ts';
 import { sh } from '../../../src/base/shell.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { type DefaultRetention, type Documents, putDocument, useDocument } from '../../api/buckets.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { Notice } from '../../ui/notice.tsx';

@@ -2,10 +2,10 @@
 import { Anchor, Text } from '@mantine/core';
 import { useDidUpdate } from '@mantine/hooks';
 import { Link } from 'wouter';
-import { counted } from '../../../src/base/counted.ts';
-import type { Conflict, ConflictCount, ConflictingVersion } from '../../../src/clients/admin/conflict-service.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { conflictAdvice, conflictCommands, printTime } from '../../../src/clients/terminal/describe-links.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
+import type { Conflict, ConflictCount, ConflictingVersion } from '../../../src/contracts/admin/conflict-service.ts';
 import { useAdmin } from '../../api/admin.ts';
 import { restoreVersion } from '../../api/objects.ts';
 import { s3 } from '../../api/s3.ts';

@@ -2,7 +2,7 @@
 import { Text, Textarea, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
 import { sh } from '../../../src/base/shell.ts';
-import type { GroupStatus, SiteInvitation } from '../../../src/clients/admin/group-service.ts';
+import type { GroupStatus, SiteInvitation } from '../../../src/contracts/admin/group-service.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';

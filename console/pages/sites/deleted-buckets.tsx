@@ -1,9 +1,9 @@
 /** The buckets that were deleted in a protected pair, and that can return. The section is hidden if there are none. */
 import { Text } from '@mantine/core';
 import { useState } from 'react';
-import { counted } from '../../../src/base/counted.ts';
-import type { DeletedBucket } from '../../../src/clients/admin/undo-service.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
+import type { DeletedBucket } from '../../../src/contracts/admin/undo-service.ts';
 import { ActionButton, useParameter } from '../../ui/actions.tsx';
 import { type Column, DataTable, timeOf } from '../../ui/data.tsx';
 import { Named } from '../../ui/named.tsx';

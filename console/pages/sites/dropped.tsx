@@ -3,7 +3,7 @@
  */
 import { Text } from '@mantine/core';
 import { sh } from '../../../src/base/shell.ts';
-import type { DroppedCopy } from '../../../src/clients/admin/replication-status.ts';
+import type { DroppedCopy } from '../../../src/contracts/admin/replication-status.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';

@@ -1,6 +1,7 @@
 /** The objects that `copyset warmup --edge` keeps in edges. The section is hidden if there are none. */
-import type { EdgeStatus, SitePinStatus } from '../../../src/clients/admin/edge-service.ts';
+
 import { printBytes } from '../../../src/clients/terminal/print.ts';
+import type { EdgeStatus, SitePinStatus } from '../../../src/contracts/admin/edge-service.ts';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Badge } from '../../ui/state.tsx';

@@ -1,9 +1,9 @@
 /** The edges of this site. The section is hidden if there are none. */
 import { Text } from '@mantine/core';
 import { sh } from '../../../src/base/shell.ts';
-import type { EdgeStatus } from '../../../src/clients/admin/edge-service.ts';
 import { describeSaved } from '../../../src/clients/terminal/describe-links.ts';
 import { printDuration } from '../../../src/clients/terminal/print.ts';
+import type { EdgeStatus } from '../../../src/contracts/admin/edge-service.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';

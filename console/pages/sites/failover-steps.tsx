@@ -1,13 +1,13 @@
 /** Shows the plan and the result of a failover or failback, with the texts of the command line. */
 import { Text } from '@mantine/core';
 import { Fragment } from 'react';
-import { type FailoverStep, needsForce } from '../../../src/clients/admin/failover-service.ts';
 import {
   describeFollowUp,
   describeRisks,
   describeStep,
   keyOfStep,
 } from '../../../src/clients/terminal/describe-failover.ts';
+import { type FailoverStep, needsForce } from '../../../src/contracts/admin/failover-service.ts';
 import { Command } from '../../ui/command.tsx';
 import { ListNotice } from '../../ui/notice.tsx';
 import { Prose } from '../../ui/prose.tsx';

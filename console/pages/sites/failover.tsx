@@ -2,10 +2,10 @@
 import { Checkbox, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { type ReactNode, useState } from 'react';
-import { counted } from '../../../src/base/counted.ts';
 import { sh } from '../../../src/base/shell.ts';
-import { type FailoverReport, type FailoverStep, needsForce } from '../../../src/clients/admin/failover-service.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { keyOfStep } from '../../../src/clients/terminal/describe-failover.ts';
+import { type FailoverReport, type FailoverStep, needsForce } from '../../../src/contracts/admin/failover-service.ts';
 import { callAdmin, streamAdmin } from '../../api/admin.ts';
 import { ApiError } from '../../api/request.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

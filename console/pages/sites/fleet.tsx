@@ -1,10 +1,10 @@
 /** The members of an edge that runs on many machines. Those that need attention come first. */
 import { Button, Text } from '@mantine/core';
 import { useState } from 'react';
-import type { EdgeStatus } from '../../../src/clients/admin/edge-service.ts';
-import { type JudgedMember, judgeMembers, skippedBy } from '../../../src/clients/admin/member-conditions.ts';
 import { summarizeFleet } from '../../../src/clients/terminal/describe-fleet.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
+import type { EdgeStatus } from '../../../src/contracts/admin/edge-service.ts';
+import { type JudgedMember, judgeMembers, skippedBy } from '../../../src/contracts/admin/member-conditions.ts';
 import { Ago, type Column, DataTable } from '../../ui/data.tsx';
 import { Named } from '../../ui/named.tsx';
 import { Section } from '../../ui/page.tsx';

@@ -1,9 +1,10 @@
 /** How the picture and the tables show links and sites. */
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import type { GroupSiteStatus } from '../../../src/clients/admin/group-service.ts';
-import type { BucketReplicationStatus, LinkStatus } from '../../../src/clients/admin/replication-status.ts';
+
 import { printTime } from '../../../src/clients/terminal/describe-links.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { GroupSiteStatus } from '../../../src/contracts/admin/group-service.ts';
+import type { BucketReplicationStatus, LinkStatus } from '../../../src/contracts/admin/replication-status.ts';
 import type { Tone } from '../../ui/state.tsx';
 
 export const siteTones = {

@@ -1,8 +1,8 @@
 /** The buttons for the outage of a site and for the return of this one. Each appears when the status advises it. */
 import { Group } from '@mantine/core';
 import { sh } from '../../../src/base/shell.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import type { GroupStatus } from '../../../src/clients/admin/group-service.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { GroupStatus } from '../../../src/contracts/admin/group-service.ts';
 import { ActionButton } from '../../ui/actions.tsx';
 import { FailbackDialog, SiteFailoverDialog } from './failover.tsx';
 

@@ -2,10 +2,10 @@
 
 import { Group } from '@mantine/core';
 import { Globe } from 'lucide-react';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import type { GroupStatus } from '../../../src/clients/admin/group-service.ts';
-import type { IssueCode } from '../../../src/clients/admin/issue-codes.ts';
-import type { Issue } from '../../../src/clients/admin/issues.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { GroupStatus } from '../../../src/contracts/admin/group-service.ts';
+import type { IssueCode } from '../../../src/contracts/admin/issue-codes.ts';
+import type { Issue } from '../../../src/contracts/admin/issues.ts';
 import { useJob, useStatus } from '../../api/admin.ts';
 import { Empty } from '../../ui/empty.tsx';
 import { Jobs } from '../../ui/jobs.tsx';

@@ -3,14 +3,14 @@
  * knows only its own links, so the picture is a star and needs no graph library.
  */
 import { Server, ServerOff } from 'lucide-react';
-import { counted } from '../../../src/base/counted.ts';
-import type { GroupSiteStatus, GroupStatus } from '../../../src/clients/admin/group-service.ts';
+import { counted } from '../../../src/base/text/counted.ts';
+import { describeState } from '../../../src/clients/terminal/describe-links.ts';
+import type { GroupSiteStatus, GroupStatus } from '../../../src/contracts/admin/group-service.ts';
 import {
   type BucketLink,
   type BucketReplicationStatus,
   linksOf,
-} from '../../../src/clients/admin/replication-status.ts';
-import { describeState } from '../../../src/clients/terminal/describe-links.ts';
+} from '../../../src/contracts/admin/replication-status.ts';
 import { describeWatermark, siteTones, toneOf } from './links.ts';
 import './picture.css';
 

@@ -2,7 +2,7 @@
 import { Checkbox, Stack, Text } from '@mantine/core';
 import { useState } from 'react';
 import { sh } from '../../../src/base/shell.ts';
-import type { GroupSiteStatus, GroupStatus } from '../../../src/clients/admin/group-service.ts';
+import type { GroupSiteStatus, GroupStatus } from '../../../src/contracts/admin/group-service.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';

@@ -2,8 +2,8 @@
 import { Checkbox, Group, NativeSelect, Radio, Stack } from '@mantine/core';
 import { useState } from 'react';
 import { sh } from '../../../src/base/shell.ts';
-import type { GroupStatus } from '../../../src/clients/admin/group-service.ts';
-import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
+import type { GroupStatus } from '../../../src/contracts/admin/group-service.ts';
+import type { BucketReplicationStatus } from '../../../src/contracts/admin/replication-status.ts';
 import { callAdmin, useAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { BucketInput } from '../../ui/bucket-input.tsx';

@@ -1,11 +1,11 @@
 /** The foreign targets of this site. The section appears only if there is one. */
 
 import { Stack } from '@mantine/core';
-import { counted } from '../../../src/base/counted.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import type { TargetState, TargetStatus } from '../../../src/clients/admin/target-service.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { printTime } from '../../../src/clients/terminal/describe-links.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { TargetState, TargetStatus } from '../../../src/contracts/admin/target-service.ts';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Named } from '../../ui/named.tsx';
 import { Notice } from '../../ui/notice.tsx';

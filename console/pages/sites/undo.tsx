@@ -2,17 +2,17 @@
 import { Button, Group, Text, TextInput } from '@mantine/core';
 import { useMutation } from '@tanstack/react-query';
 import { useState } from 'react';
-import { counted } from '../../../src/base/counted.ts';
 import { sh } from '../../../src/base/shell.ts';
+import { counted } from '../../../src/base/text/counted.ts';
+import { describeUndo } from '../../../src/clients/terminal/describe-undo.ts';
+import { printBytes, printCount, printDuration } from '../../../src/clients/terminal/print.ts';
 import {
   type DeletedBucket,
   type KeptVersions,
   printSince,
   type UndoProgress,
   type UndoRequest,
-} from '../../../src/clients/admin/undo-service.ts';
-import { describeUndo } from '../../../src/clients/terminal/describe-undo.ts';
-import { printBytes, printCount, printDuration } from '../../../src/clients/terminal/print.ts';
+} from '../../../src/contracts/admin/undo-service.ts';
 import { callAdmin, streamAdmin } from '../../api/admin.ts';
 import { useNewSignal } from '../../api/signal.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

@@ -1,9 +1,9 @@
 /** The writes that a rejoin has set aside in this site. The section is hidden if there are none. */
 import { Code, Stack, Text } from '@mantine/core';
-import { counted } from '../../../src/base/counted.ts';
 import { sh } from '../../../src/base/shell.ts';
-import type { UnreplicatedWrites } from '../../../src/clients/admin/replication-status.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { UnreplicatedSums } from '../../../src/clients/terminal/describe-unreplicated.ts';
+import type { UnreplicatedWrites } from '../../../src/contracts/admin/replication-status.ts';
 import { streamAdmin } from '../../api/admin.ts';
 import { useNewSignal } from '../../api/signal.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

@@ -1,10 +1,10 @@
 /** The last verification of each replica, and a dialog that runs a new one. */
 import { Checkbox, Stack, Text } from '@mantine/core';
 import { useState } from 'react';
-import { counted } from '../../../src/base/counted.ts';
 import { sh } from '../../../src/base/shell.ts';
-import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
-import { describeCounts, type LastVerification, type Verification } from '../../../src/clients/admin/verification.ts';
+import { counted } from '../../../src/base/text/counted.ts';
+import type { BucketReplicationStatus } from '../../../src/contracts/admin/replication-status.ts';
+import { describeCounts, type LastVerification, type Verification } from '../../../src/contracts/admin/verification.ts';
 import { streamAdmin } from '../../api/admin.ts';
 import { useNewSignal } from '../../api/signal.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

@@ -1,8 +1,8 @@
 /** The placement classes that hold data: their copies or code, their space, and what may still fail. */
 import { Text } from '@mantine/core';
-import { counted } from '../../../src/base/counted.ts';
-import type { ClassStatus } from '../../../src/clients/admin/class-status.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
+import type { ClassStatus } from '../../../src/contracts/admin/class-status.ts';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Badge } from '../../ui/state.tsx';

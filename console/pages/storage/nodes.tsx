@@ -2,10 +2,10 @@
 
 import { Box, Group, Stack, Text, Title } from '@mantine/core';
 import { Server, ServerOff } from 'lucide-react';
-import { describeMember } from '../../../src/clients/admin/catalog-database.ts';
-import { describeManaged } from '../../../src/clients/admin/managed-members.ts';
-import type { NodeStatus } from '../../../src/clients/admin/site-status.ts';
 import { printDuration } from '../../../src/clients/terminal/print.ts';
+import { describeMember } from '../../../src/contracts/admin/catalog-database.ts';
+import { describeManaged } from '../../../src/contracts/admin/managed-members.ts';
+import type { NodeStatus } from '../../../src/contracts/admin/site-status.ts';
 import { ActionMenu, useParameter } from '../../ui/actions.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { SearchInput } from '../../ui/search-input.tsx';

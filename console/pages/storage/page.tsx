@@ -1,9 +1,9 @@
 /** Where the data is: the volumes of one machine, or the racks, nodes and disks of a site. */
 import { Text } from '@mantine/core';
-import { counted } from '../../../src/base/counted.ts';
-import type { JobKind, StoreStatus } from '../../../src/clients/admin/contract.ts';
-import type { Survival } from '../../../src/clients/admin/site-status.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes, printCount } from '../../../src/clients/terminal/print.ts';
+import type { JobKind, StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { Survival } from '../../../src/contracts/admin/site-status.ts';
 import { streamAdmin, useJob, useStatus } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';

@@ -2,11 +2,11 @@
 
 import { Stack, Text, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
-import { counted } from '../../../src/base/counted.ts';
 import { sh } from '../../../src/base/shell.ts';
-import type { JobProgress, StoreStatus, VolumeCondition, VolumeStatus } from '../../../src/clients/admin/contract.ts';
-import { withVolumeNames } from '../../../src/clients/admin/volume-names.ts';
+import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
+import type { JobProgress, StoreStatus, VolumeCondition, VolumeStatus } from '../../../src/contracts/admin/contract.ts';
+import { withVolumeNames } from '../../../src/contracts/admin/volume-names.ts';
 import { callAdmin, type FollowedJob, streamAdmin } from '../../api/admin.ts';
 import { useSession } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

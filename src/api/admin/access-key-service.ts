@@ -1,15 +1,15 @@
 /** The admin operations on access keys. Policies are validated here, so that every stored policy can be parsed. */
 
-import { accessKeyIdRules, isAccessKeyId, isSecretKey, secretKeyRules } from '../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { sh } from '../../base/shell.ts';
-import { areSameLimits } from '../../base/team.ts';
-import type { AccessKeyService, AccessKeyStatus, NewAccessKey } from '../../clients/admin/contract.ts';
-import type { LimitChange } from '../../clients/admin/teams.ts';
+import { areSameLimits } from '../../base/teams/team.ts';
+import type { AccessKeyService, AccessKeyStatus, NewAccessKey } from '../../contracts/admin/contract.ts';
+import type { LimitChange } from '../../contracts/admin/teams.ts';
+import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
+import { accessKeyIdRules, isAccessKeyId, isSecretKey, secretKeyRules } from '../../contracts/s3/access-key-syntax.ts';
 import { type AccessKey, SecretBox, userArn } from '../../store/access/credentials.ts';
-import { parseKeyPolicy } from '../../store/access/policy.ts';
 import {
   addAccessKey,
   changeAccessKey,

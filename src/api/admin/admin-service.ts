@@ -1,14 +1,16 @@
-/** Implements the store's own operations of the admin API (src/clients/admin/contract.ts). Features add the others. */
+/**
+ * Implements the store's own operations of the admin API (src/contracts/admin/contract.ts). Features add the others.
+ */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl, JobRequest } from '../../base/jobs/jobs.ts';
-import { databaseIssues } from '../../clients/admin/catalog-database.ts';
-import { withIssues } from '../../clients/admin/causes.ts';
-import type { AdminService, OpenUploads, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
-import type { Issue } from '../../clients/admin/issues.ts';
-import type { SiteStatus } from '../../clients/admin/site-status.ts';
-import { withSystemDisks } from '../../clients/admin/system-disk.ts';
-import { busiestTeams } from '../../clients/admin/teams.ts';
+import { databaseIssues } from '../../contracts/admin/catalog-database.ts';
+import { withIssues } from '../../contracts/admin/causes.ts';
+import type { AdminService, OpenUploads, StoreStatus, VolumeStatus } from '../../contracts/admin/contract.ts';
+import type { Issue } from '../../contracts/admin/issues.ts';
+import type { SiteStatus } from '../../contracts/admin/site-status.ts';
+import { withSystemDisks } from '../../contracts/admin/system-disk.ts';
+import { busiestTeams } from '../../contracts/admin/teams.ts';
 import { countLocks } from '../../store/catalog/app-locks.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { allParts, partCodec } from '../../store/catalog/records/part.ts';

@@ -6,10 +6,10 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
-import type { AdminCall, Authenticated } from '../../clients/admin/caller.ts';
-import type { AccessKeyService } from '../../clients/admin/contract.ts';
-import { type Input, type OperationName, operationOf } from '../../clients/admin/operations.ts';
-import type { RequestContext } from '../../store/access/action.ts';
+import type { AdminCall, Authenticated } from '../../contracts/admin/caller.ts';
+import type { AccessKeyService } from '../../contracts/admin/contract.ts';
+import { type Input, type OperationName, operationOf } from '../../contracts/admin/operations.ts';
+import type { RequestContext } from '../../contracts/policy/action.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { decide, isFullAdministrator } from '../../store/access/decide.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';

@@ -2,6 +2,9 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { storageKind } from '../../base/config/value.ts';
+import { CopysetError, needsForce } from '../../base/errors.ts';
+import { cmd } from '../../base/shell.ts';
+import type { NewBucket, NewPlacement, PlacementProgress, UsableSpace } from '../../contracts/admin/contract.ts';
 import {
   codedClassId,
   codeOfClass,
@@ -10,10 +13,7 @@ import {
   isCodedClass,
   parseCode,
   printCode,
-} from '../../base/erasure-code.ts';
-import { CopysetError, needsForce } from '../../base/errors.ts';
-import { cmd } from '../../base/shell.ts';
-import type { NewBucket, NewPlacement, PlacementProgress, UsableSpace } from '../../clients/admin/contract.ts';
+} from '../../contracts/storage/erasure-code.ts';
 import { type BucketPlacement, changeBucket, findBucket, placeBucket } from '../../store/catalog/buckets.ts';
 import { readPlacement } from '../../store/catalog/placement.ts';
 import { type BucketRecord, bucketKey, classOf } from '../../store/catalog/records/bucket.ts';

@@ -3,10 +3,10 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import { Steps } from '../../base/async/steps.ts';
-import { codeOfClass, isCodedClass, printCode } from '../../base/erasure-code.ts';
 import { CopysetError, isCopysetError, needsForce } from '../../base/errors.ts';
-import type { BucketService, BucketStatus } from '../../clients/admin/contract.ts';
-import { type Declaration, noNamespaces } from '../../clients/hub/format/namespaces.ts';
+import type { BucketService, BucketStatus } from '../../contracts/admin/contract.ts';
+import { type Declaration, noNamespaces } from '../../contracts/hub/namespaces.ts';
+import { codeOfClass, isCodedClass, printCode } from '../../contracts/storage/erasure-code.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import { expiringAfter } from '../../store/catalog/lifecycle/rules.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';

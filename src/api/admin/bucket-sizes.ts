@@ -5,8 +5,8 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BucketId } from '../../base/ids.ts';
-import type { BucketStatus } from '../../clients/admin/contract.ts';
+import type { BucketStatus } from '../../contracts/admin/contract.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { isEmpty } from '../../store/catalog/buckets.ts';
 import { quotaUsage } from '../../store/catalog/quotas.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';

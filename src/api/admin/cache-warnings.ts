@@ -1,6 +1,6 @@
 /** The part of `status` about the cache tiers on other servers, as this node sees them. */
-import { type CacheTierStatus, describeTierTrouble } from '../../clients/admin/cache-tiers.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
+import { type CacheTierStatus, describeTierTrouble } from '../../contracts/admin/cache-tiers.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
 import type { CacheTier } from '../../store/cache/cache-tier.ts';
 
 /** Asks the servers of the tier first, so that the result is current. */

@@ -2,10 +2,10 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
-import { moveOut } from '../../base/block-memory.ts';
 import { CopysetError, throwIfBug, toCopysetError, toWire } from '../../base/errors.ts';
-import type { ObjectPath } from '../../clients/admin/contract.ts';
-import type { CachedBytes } from '../../clients/admin/object-data.ts';
+import { moveOut } from '../../base/memory/block-memory.ts';
+import type { ObjectPath } from '../../contracts/admin/contract.ts';
+import type { CachedBytes } from '../../contracts/admin/object-data.ts';
 import type { CacheTier } from '../../store/cache/cache-tier.ts';
 import type { BlockRef } from '../../store/catalog/codec/fields.ts';
 import { type PlacedRef, walkContent } from '../../store/object/content/manifest.ts';

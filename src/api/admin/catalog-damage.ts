@@ -2,9 +2,9 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { withIssues } from '../../clients/admin/causes.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { issue } from '../../clients/admin/issues.ts';
+import { withIssues } from '../../contracts/admin/causes.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import { issue } from '../../contracts/admin/issues.ts';
 import { describeDamage } from '../../store/startup/catalog/verify-catalog.ts';
 import { atBestDegraded } from './safety.ts';
 import type { ServiceParts } from './service-parts.ts';

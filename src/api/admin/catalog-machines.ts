@@ -1,5 +1,5 @@
 /** Finds out which servers of the catalog's database share a machine with which nodes, and which each node uses. */
-import type { CatalogDatabase, CatalogMember, CatalogUrl } from '../../clients/admin/catalog-database.ts';
+import type { CatalogDatabase, CatalogMember, CatalogUrl } from '../../contracts/admin/catalog-database.ts';
 import type { Heartbeat } from '../../store/catalog/records/lease.ts';
 import { resolveHost } from '../../store/cluster/node-address.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { CatalogDatabase, CatalogMember } from '../../clients/admin/catalog-database.ts';
+import type { CatalogDatabase, CatalogMember } from '../../contracts/admin/catalog-database.ts';
 import { whyCatalogStops, withCatalog } from './catalog-survival.ts';
 import { whyCatalogNeeds } from './node-checks.ts';
 

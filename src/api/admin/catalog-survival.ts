@@ -4,14 +4,14 @@
  * sentences say so.
  */
 
-import { counted } from '../../base/counted.ts';
+import { counted } from '../../base/text/counted.ts';
 import {
   type CatalogDatabase,
   type CatalogMember,
   describeMember,
   isWorking,
-} from '../../clients/admin/catalog-database.ts';
-import type { NodeStatus, Survival } from '../../clients/admin/site-status.ts';
+} from '../../contracts/admin/catalog-database.ts';
+import type { NodeStatus, Survival } from '../../contracts/admin/site-status.ts';
 import { describeSurvival } from './survival.ts';
 
 export type CatalogQuestion = {

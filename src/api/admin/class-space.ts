@@ -1,12 +1,12 @@
 /** Says how much space each placement class takes, and how much it has left. */
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import type { ClassId } from '../../base/block-address.ts';
-import { partitionCount } from '../../base/block-name.ts';
 import { deadline } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { VolumeStatus } from '../../clients/admin/contract.ts';
-import { diskOf } from '../../clients/admin/shared-disks.ts';
+import type { VolumeStatus } from '../../contracts/admin/contract.ts';
+import { diskOf } from '../../contracts/admin/shared-disks.ts';
+import type { ClassId } from '../../contracts/storage/block-address.ts';
+import { partitionCount } from '../../contracts/storage/block-name.ts';
 import { type ClassLayout, copysetOfPartition } from '../../store/layout/layout.ts';
 import { slotsNeeded } from '../../store/replica/core/spare.ts';
 import type { InventoryItem } from '../../store/replica/inventory.ts';

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { status, volume } from '../../../test/support/admin-data.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
-import type { BlockName } from '../../base/block-name.ts';
-import { parseCode } from '../../base/erasure-code.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
+import { parseCode } from '../../contracts/storage/erasure-code.ts';
 import { listBuckets, placeBucket } from '../../store/catalog/buckets.ts';
 import { moveKey } from '../../store/catalog/records/move.ts';
 import { enqueueRepairs } from '../../store/catalog/repair-queue.ts';

@@ -1,12 +1,12 @@
 /** Describes each placement class for `status`. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { counted } from '../../base/counted.ts';
-import { codeOfClass, isCodedClass, printCode } from '../../base/erasure-code.ts';
-import type { ClassStatus } from '../../clients/admin/class-status.ts';
-import type { CatalogStatus, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
-import { bucketsOf } from '../../clients/admin/replication-status.ts';
-import { isTrial } from '../../clients/admin/shared-disks.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { ClassStatus } from '../../contracts/admin/class-status.ts';
+import type { CatalogStatus, StoreStatus, VolumeStatus } from '../../contracts/admin/contract.ts';
+import { bucketsOf } from '../../contracts/admin/replication-status.ts';
+import { isTrial } from '../../contracts/admin/shared-disks.ts';
+import { codeOfClass, isCodedClass, printCode } from '../../contracts/storage/erasure-code.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { bucketsByClass } from '../../store/catalog/used-classes.ts';
 import { printClass, printRule } from '../../store/layout/layout.ts';

@@ -1,12 +1,12 @@
 /** Reports wrong clocks, and confirms the date. See maintenance/store-date.ts and cluster/clocks.ts. */
 
-import { counted } from '../../base/counted.ts';
+import { counted } from '../../base/text/counted.ts';
 import { dayMs } from '../../base/units.ts';
-import { addIssues } from '../../clients/admin/causes.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import type { DateService, UnconfirmedDate } from '../../clients/admin/date-service.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
-import type { NodeStatus } from '../../clients/admin/site-status.ts';
+import { addIssues } from '../../contracts/admin/causes.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import type { DateService, UnconfirmedDate } from '../../contracts/admin/date-service.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
+import type { NodeStatus } from '../../contracts/admin/site-status.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 export function dateService({ date, cluster }: ServiceParts): DateService {

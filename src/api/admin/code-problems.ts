@@ -1,10 +1,11 @@
 /** Reports the coded classes that survive less than their code promises, and will until an operator acts. */
-import { counted } from '../../base/counted.ts';
-import { codeFits, codeOfClass, type ErasureCode, fragmentCount } from '../../base/erasure-code.ts';
+
 import { sh } from '../../base/shell.ts';
-import type { ClassStatus } from '../../clients/admin/class-status.ts';
-import type { CatalogStatus } from '../../clients/admin/contract.ts';
-import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { ClassStatus } from '../../contracts/admin/class-status.ts';
+import type { CatalogStatus } from '../../contracts/admin/contract.ts';
+import { type Issue, issue, type Offer } from '../../contracts/admin/issues.ts';
+import { codeFits, codeOfClass, type ErasureCode, fragmentCount } from '../../contracts/storage/erasure-code.ts';
 import { disksPerNode, mostOnOneNode } from '../../store/replica/core/code-fit.ts';
 import { domainsAt, mayFail, whenSettled } from '../../store/replica/core/may-fail.ts';
 import type { Storage } from '../../store/startup/storage.ts';

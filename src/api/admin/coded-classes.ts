@@ -1,6 +1,6 @@
 /** Prepares a store for a bucket with an erasure code. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { ClassId } from '../../base/block-address.ts';
+import type { ClassId } from '../../contracts/storage/block-address.ts';
 import { classWithCode } from '../../store/replica/coded-classes.ts';
 import type { CodedClass } from '../../store/replica/core/code-fit.ts';
 import { usableBytesOf } from './class-space.ts';

@@ -1,9 +1,9 @@
 /** Finds out whether some file system has too little space for a conversion. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { partitionCount } from '../../base/block-name.ts';
-import type { BucketId, VolumeId } from '../../base/ids.ts';
 import { MiB } from '../../base/units.ts';
-import { diskOf } from '../../clients/admin/shared-disks.ts';
+import { diskOf } from '../../contracts/admin/shared-disks.ts';
+import { partitionCount } from '../../contracts/storage/block-name.ts';
+import type { BucketId, VolumeId } from '../../contracts/storage/ids.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { allMoves, moveCodec } from '../../store/catalog/records/move.ts';

@@ -1,14 +1,14 @@
 /** Finds and verifies the copies or fragments of an object, for `object locations` and `object verify`. */
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { giveAtEnd } from '../../base/block-memory.ts';
-import { digestOf, partitionOf } from '../../base/block-name.ts';
-import { codeOfClass, printCode } from '../../base/erasure-code.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import type { VersionPath } from '../../clients/admin/contract.ts';
-import type { BlockCopies, BlockCopy, BlockPlacement, CopyState } from '../../clients/admin/object-data.ts';
+import { giveAtEnd } from '../../base/memory/block-memory.ts';
+import type { VersionPath } from '../../contracts/admin/contract.ts';
+import type { BlockCopies, BlockCopy, BlockPlacement, CopyState } from '../../contracts/admin/object-data.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import { digestOf, partitionOf } from '../../contracts/storage/block-name.ts';
+import { codeOfClass, printCode } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { kindOf } from '../../store/catalog/records/volume-entry.ts';

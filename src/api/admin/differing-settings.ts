@@ -1,5 +1,5 @@
 /** Warns if running nodes differ in options that belong to the site. It cannot know which of the values is meant. */
-import { type Issue, issue } from '../../clients/admin/issues.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
 
 type Reported = readonly [node: string, report: Pick<NodeReport, 'settings'>];

@@ -1,21 +1,21 @@
 /** Combines what the nodes have observed into the early warnings of `status`, and says what to do about each. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { partitionCount } from '../../base/block-name.ts';
-import { counted } from '../../base/counted.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import { sh } from '../../base/shell.ts';
+import { counted } from '../../base/text/counted.ts';
 import { dayMs, KiB } from '../../base/units.ts';
-import type { VolumeStatus } from '../../clients/admin/contract.ts';
+import type { VolumeStatus } from '../../contracts/admin/contract.ts';
 import type {
   DiskErrorStatus,
   EarlyWarnings,
   Observations,
   SlowPart,
   SpaceForecast,
-} from '../../clients/admin/early-warnings.ts';
-import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
-import { diskOf } from '../../clients/admin/shared-disks.ts';
+} from '../../contracts/admin/early-warnings.ts';
+import { type Issue, issue, type Offer } from '../../contracts/admin/issues.ts';
+import { diskOf } from '../../contracts/admin/shared-disks.ts';
+import { partitionCount } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
 import { copysetOfPartition } from '../../store/layout/layout.ts';
 import { wasDrainedForErrors } from '../../store/maintenance/failing-disks.ts';

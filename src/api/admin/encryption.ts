@@ -1,11 +1,11 @@
 /** Reports missing keys, and rewraps the keys of objects. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
-import type { EncryptionService, EncryptionStatus } from '../../clients/admin/encryption-service.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { EncryptionService, EncryptionStatus } from '../../contracts/admin/encryption-service.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
 import { readUsedKeys } from '../../store/catalog/used-keys.ts';
 import type { KeyReport, NodeReport } from '../../store/cluster/node-calls.ts';
 import { rewrapAll } from '../../store/object/encryption/rewrap.ts';

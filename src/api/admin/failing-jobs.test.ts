@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { withIssues } from '../../clients/admin/causes.ts';
+import { withIssues } from '../../contracts/admin/causes.ts';
 import { jobIssues } from './failing-jobs.ts';
 import { type Viewer, visibleReply } from './object-names.ts';
 

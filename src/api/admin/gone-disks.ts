@@ -1,9 +1,9 @@
 /** Ends the grace period of disks that are gone. Only the node of a disk can tell whether it is gone or unreachable. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { ServiceParts } from './service-parts.ts';
 

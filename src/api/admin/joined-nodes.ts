@@ -1,10 +1,10 @@
 /** A machine gets the site's keys when it joins. So `status` lists it from then on, even if it never starts. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { sh } from '../../base/shell.ts';
-import { addIssues } from '../../clients/admin/causes.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { issue } from '../../clients/admin/issues.ts';
-import type { NodeStatus } from '../../clients/admin/site-status.ts';
+import { addIssues } from '../../contracts/admin/causes.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import { issue } from '../../contracts/admin/issues.ts';
+import type { NodeStatus } from '../../contracts/admin/site-status.ts';
 import { findSiteRecord, type SiteNode } from '../../store/catalog/records/site.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { nodeWithoutLease } from './site-status.ts';

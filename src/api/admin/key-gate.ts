@@ -5,16 +5,16 @@
 
 import type { IncomingMessage } from 'node:http';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { assignRequestTo } from '../../base/async/current-team.ts';
 import type { Clock } from '../../base/clock.ts';
+import { RecentIds } from '../../base/collections/recent-ids.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
-import { RecentIds } from '../../base/recent-ids.ts';
-import type { Authenticated, Authorize, Gate } from '../../clients/admin/caller.ts';
-import type { AccessKeyService } from '../../clients/admin/contract.ts';
-import { operations } from '../../clients/admin/operations.ts';
-import { isLoopback } from '../../clients/admin/wire.ts';
+import { assignRequestTo } from '../../base/teams/current-team.ts';
+import type { Authenticated, Authorize, Gate } from '../../contracts/admin/caller.ts';
+import type { AccessKeyService } from '../../contracts/admin/contract.ts';
+import { operations } from '../../contracts/admin/operations.ts';
+import { isLoopback } from '../../contracts/admin/wire.ts';
+import { StepBudget } from '../../contracts/policy/step-budget.ts';
 import type { Credentials } from '../../store/access/credentials.ts';
-import { StepBudget } from '../../store/access/step-budget.ts';
 import { teamOf } from '../../store/access/teams.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
 import { HeaderFields, type RequestHead } from '../s3/request.ts';

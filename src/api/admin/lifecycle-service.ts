@@ -3,15 +3,15 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
-import type { BucketId } from '../../base/ids.ts';
 import { dayMs } from '../../base/units.ts';
-import { issue } from '../../clients/admin/issues.ts';
+import { issue } from '../../contracts/admin/issues.ts';
 import {
   type LifecycleEffect,
   type LifecycleService,
   type LifecycleStatus,
   maxLifecycleStatuses,
-} from '../../clients/admin/lifecycle-service.ts';
+} from '../../contracts/admin/lifecycle-service.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import { keepsVersions } from '../../store/catalog/find-version.ts';
 import { isPermanent } from '../../store/catalog/lifecycle/expire.ts';

@@ -1,7 +1,7 @@
 /** Applies the fields of an admin call to the limits of a team. */
 import { CopysetError } from '../../base/errors.ts';
-import type { TeamLimits } from '../../base/team.ts';
-import type { LimitChange } from '../../clients/admin/teams.ts';
+import type { TeamLimits } from '../../base/teams/team.ts';
+import type { LimitChange } from '../../contracts/admin/teams.ts';
 
 export function changesLimits({ maxRequests, maxReadBytes, maxWriteBytes }: LimitChange): boolean {
   return (maxRequests ?? maxReadBytes ?? maxWriteBytes) !== undefined;

@@ -2,19 +2,19 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
-import { partitionOf } from '../../base/block-name.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
-import { codeOfClass } from '../../base/erasure-code.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { getOrCreate } from '../../base/memoize.ts';
 import {
   type LocalityService,
   type LocatedObject,
   type LocateQuery,
   maxPageVersions,
   type ServingNode,
-} from '../../clients/admin/locality-service.ts';
+} from '../../contracts/admin/locality-service.ts';
+import { partitionOf } from '../../contracts/storage/block-name.ts';
+import { codeOfClass } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import type { BlockRef } from '../../store/catalog/codec/fields.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';

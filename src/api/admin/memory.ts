@@ -1,4 +1,8 @@
 /** The part of `status` that compares the memory of each server with what its share of the store needs. */
+
+import { GiB, MiB } from '../../base/units.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import { type Issue, issue, type Offer } from '../../contracts/admin/issues.ts';
 import {
   advisedBytes,
   etcdMemoryPerFileByte,
@@ -6,10 +10,7 @@ import {
   isOutgrowingMemory,
   neededBytes,
   type ServerMemory,
-} from '../../base/memory-needs.ts';
-import { GiB, MiB } from '../../base/units.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
+} from '../../contracts/storage/memory-needs.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
 
 export function memoryOfServers(

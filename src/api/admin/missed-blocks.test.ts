@@ -3,7 +3,7 @@ import { bodyOf } from '../../../test/support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { listBlocks, noHeaders } from '../../../test/support/replicated-blocks.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { type ClassLayout, copysetOf, copysetOfPartition, partitionsOn } from '../../store/layout/layout.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { MemoryVolume } from '../../store/volume/memory/memory-volume.ts';

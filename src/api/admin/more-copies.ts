@@ -1,13 +1,13 @@
 /** Gives buckets more copies when the store has more failure domains, and reports those that still have too few. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
-import { counted } from '../../base/counted.ts';
-import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import type { BucketId } from '../../base/ids.ts';
 import { cmd, sh } from '../../base/shell.ts';
+import { counted } from '../../base/text/counted.ts';
 import { hourMs } from '../../base/units.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
+import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { placeBucket } from '../../store/catalog/buckets.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { allMoves } from '../../store/catalog/records/move.ts';

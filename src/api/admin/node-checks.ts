@@ -1,11 +1,11 @@
 /** Decides whether an operator may drain, replace or forget a node. Every refusal says what to do instead. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import { cmd } from '../../base/shell.ts';
-import type { CatalogDatabase, CatalogMember } from '../../clients/admin/catalog-database.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { CatalogDatabase, CatalogMember } from '../../contracts/admin/catalog-database.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { NodeState } from '../../store/catalog/nodes.ts';
 import type { VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
 import type { Cluster } from '../../store/cluster/cluster.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { JobProgress } from '../../clients/admin/contract.ts';
+import type { JobProgress } from '../../contracts/admin/contract.ts';
 import { combineRepairs } from './node-reports.ts';
 
 function repair(done: number, total: number, etaMs?: number): JobProgress {

@@ -1,11 +1,11 @@
 /** Each node reports what only its own process knows, such as its jobs. This module combines the reports. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
-import type { JobProgress } from '../../clients/admin/contract.ts';
-import type { Issue } from '../../clients/admin/issues.ts';
-import { systemDiskIssues } from '../../clients/admin/system-disk.ts';
-import { unreadLogIssues } from '../../clients/admin/unread-log.ts';
+import type { JobProgress } from '../../contracts/admin/contract.ts';
+import type { Issue } from '../../contracts/admin/issues.ts';
+import { systemDiskIssues } from '../../contracts/admin/system-disk.ts';
+import { unreadLogIssues } from '../../contracts/admin/unread-log.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { machineAddresses } from '../../store/cluster/node-address.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
 import { maxReportedBlocks } from '../../store/replica/readability.ts';

@@ -5,11 +5,11 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
-import { supportedFormatLevel } from '../../base/format-level.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
-import type { Finding, JobKind } from '../../clients/admin/contract.ts';
-import type { MoveEstimate, NodeService } from '../../clients/admin/node-service.ts';
+import type { Finding, JobKind } from '../../contracts/admin/contract.ts';
+import type { MoveEstimate, NodeService } from '../../contracts/admin/node-service.ts';
+import { supportedFormatLevel } from '../../contracts/storage/format-level.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { raiseFormatLevel, readAvailableLevel, readFormatLevel } from '../../store/catalog/format-level.ts';
 import { removeNode } from '../../store/catalog/nodes.ts';
 import { endAdmission } from '../../store/catalog/records/site.ts';

@@ -1,8 +1,8 @@
 /** Decides whether a node may be stopped now. `node maintenance on` and `node wait` ask the same question. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { NodeService, StopCheck } from '../../clients/admin/node-service.ts';
-import type { Survival } from '../../clients/admin/site-status.ts';
+import type { NodeService, StopCheck } from '../../contracts/admin/node-service.ts';
+import type { Survival } from '../../contracts/admin/site-status.ts';
 import { setMaintenance, tryMaintenance } from '../../store/catalog/nodes.ts';
 import { readHoldings } from '../../store/replica/holdings.ts';
 import { whyCatalogStops, withCatalog } from './catalog-survival.ts';

@@ -1,24 +1,24 @@
 /** Keeps the admin API from showing a caller more names of objects than the S3 API would. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { Finding, JobKind, JobProgress } from '../../base/jobs/job-progress.ts';
-import { getOrCreate } from '../../base/memoize.ts';
-import type { AdminCall } from '../../clients/admin/caller.ts';
-import { causesOf } from '../../clients/admin/causes.ts';
-import type { ObjectPath, StoreStatus } from '../../clients/admin/contract.ts';
-import { messagesOf } from '../../clients/admin/issues.ts';
-import type { LostObject } from '../../clients/admin/object-data.ts';
-import type { OperationName } from '../../clients/admin/operations.ts';
-import type { UncopiedObject } from '../../clients/admin/target-service.ts';
-import type { KeptVersions } from '../../clients/admin/undo-service.ts';
+import type { AdminCall } from '../../contracts/admin/caller.ts';
+import { causesOf } from '../../contracts/admin/causes.ts';
+import type { ObjectPath, StoreStatus } from '../../contracts/admin/contract.ts';
+import { messagesOf } from '../../contracts/admin/issues.ts';
+import type { LostObject } from '../../contracts/admin/object-data.ts';
+import type { OperationName } from '../../contracts/admin/operations.ts';
+import type { UncopiedObject } from '../../contracts/admin/target-service.ts';
+import type { KeptVersions } from '../../contracts/admin/undo-service.ts';
 import {
   type Action,
   type ConditionValues,
   type RequestContext,
   type Resource,
   withValues,
-} from '../../store/access/action.ts';
+} from '../../contracts/policy/action.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { decide } from '../../store/access/decide.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';

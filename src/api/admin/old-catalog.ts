@@ -3,10 +3,10 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import { withIssues } from '../../clients/admin/causes.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { issue } from '../../clients/admin/issues.ts';
-import type { OldCatalogService } from '../../clients/admin/old-catalog.ts';
+import { withIssues } from '../../contracts/admin/causes.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import { issue } from '../../contracts/admin/issues.ts';
+import type { OldCatalogService } from '../../contracts/admin/old-catalog.ts';
 import { readNewestMark } from '../../store/catalog/history.ts';
 import { raiseTokens } from '../../store/catalog/lock-tokens.ts';
 import { enqueueLost } from '../../store/maintenance/missing-copies.ts';

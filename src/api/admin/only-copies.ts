@@ -1,8 +1,8 @@
 import { mapBounded } from '../../base/async/promises.ts';
-import { partitionOf } from '../../base/block-name.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
+import { counted } from '../../base/text/counted.ts';
+import { partitionOf } from '../../contracts/storage/block-name.ts';
 import { allRepairs, repairCodec } from '../../store/catalog/records/repair-entry.ts';
 import { findRepair } from '../../store/catalog/repair-queue.ts';
 import { scanPages } from '../../store/catalog/stored.ts';

@@ -1,7 +1,7 @@
 /** The part of `status` that is about this node alone. Reading it calls no other node. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
 import { tierWarnings } from './cache-warnings.ts';
 import { dateWarning } from './clocks.ts';
 import { diskErrorsOf } from './early-warnings.ts';

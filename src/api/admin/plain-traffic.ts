@@ -1,7 +1,7 @@
 /** Tells a site that `node init` has not given TLS, such as an older one, how to encrypt its traffic. */
 import { notSet } from '../../base/config/site-settings.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
-import { isLoopback } from '../../clients/admin/wire.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
+import { isLoopback } from '../../contracts/admin/wire.ts';
 import { hostOf } from '../../store/kv/members.ts';
 import type { ServiceParts } from './service-parts.ts';
 

@@ -4,7 +4,7 @@ import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { systemClock } from '../../base/clock.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
-import type { JobProgress, JournalStatus, VolumeStatus } from '../../clients/admin/contract.ts';
+import type { JobProgress, JournalStatus, VolumeStatus } from '../../contracts/admin/contract.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { countLost, LossSearch } from '../../store/maintenance/loss-search.ts';
 import { setVolumeState } from '../../store/replica/change-volumes.ts';

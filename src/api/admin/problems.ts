@@ -1,18 +1,18 @@
 /** Describes everything that is wrong with the store, one issue per problem. */
 
-import { isUrl } from '../../base/config/volume-location.ts';
-import { counted } from '../../base/counted.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { JobProgress } from '../../base/jobs/job-progress.ts';
 import { sh } from '../../base/shell.ts';
-import { nameForRestore } from '../../clients/admin/backup-service.ts';
-import type { ClassStatus } from '../../clients/admin/class-status.ts';
-import type { CatalogStatus, VolumeStatus } from '../../clients/admin/contract.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
-import type { LostData } from '../../clients/admin/object-data.ts';
-import { bucketsOf } from '../../clients/admin/replication-status.ts';
-import type { NodeStatus } from '../../clients/admin/site-status.ts';
+import { counted } from '../../base/text/counted.ts';
+import { nameForRestore } from '../../contracts/admin/backup-service.ts';
+import type { ClassStatus } from '../../contracts/admin/class-status.ts';
+import type { CatalogStatus, VolumeStatus } from '../../contracts/admin/contract.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
+import type { LostData } from '../../contracts/admin/object-data.ts';
+import { bucketsOf } from '../../contracts/admin/replication-status.ts';
+import type { NodeStatus } from '../../contracts/admin/site-status.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { kindOf } from '../../store/catalog/records/volume-entry.ts';
 import { isReplicated } from '../../store/catalog/replicated.ts';

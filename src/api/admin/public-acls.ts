@@ -1,8 +1,8 @@
 /** Reports the buckets that honor public ACLs only because they have no public access block. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { counted } from '../../base/counted.ts';
 import { cmd } from '../../base/shell.ts';
-import { issue } from '../../clients/admin/issues.ts';
+import { counted } from '../../base/text/counted.ts';
+import { issue } from '../../contracts/admin/issues.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplica } from '../../store/catalog/replicated.ts';
 import type { Feature, Host } from './feature.ts';

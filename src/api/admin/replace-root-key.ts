@@ -1,12 +1,12 @@
 /** Begins to replace the root key, and says what is left to do. access/data-key.ts describes the steps. */
 
-import { isSecretKey, secretKeyRules } from '../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { refuseUnexpandedSecret } from '../../base/config/unexpanded.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { AccessKeyService } from '../../clients/admin/contract.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
-import type { RootKeyReplacement } from '../../clients/admin/root-key-replacement.ts';
+import type { AccessKeyService } from '../../contracts/admin/contract.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
+import type { RootKeyReplacement } from '../../contracts/admin/root-key-replacement.ts';
+import { isSecretKey, secretKeyRules } from '../../contracts/s3/access-key-syntax.ts';
 import { adminKeysOf } from '../../store/access/admin-keys.ts';
 import { SecretBox } from '../../store/access/credentials.ts';
 import { beginReplacement, readReplacedKeyIds, readReplacement, rootKeyIdOf } from '../../store/access/data-key.ts';

@@ -3,12 +3,12 @@
 import * as v from 'valibot';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { limitFields } from '../../clients/admin/operations.ts';
-import type { RoleService, RoleStatus, RoleTrust } from '../../clients/admin/role-service.ts';
-import type { LimitChange } from '../../clients/admin/teams.ts';
-import { isLoopback } from '../../clients/admin/wire.ts';
+import { limitFields } from '../../contracts/admin/operations.ts';
+import type { RoleService, RoleStatus, RoleTrust } from '../../contracts/admin/role-service.ts';
+import type { LimitChange } from '../../contracts/admin/teams.ts';
+import { isLoopback } from '../../contracts/admin/wire.ts';
+import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
 import { roleArn, SecretBox } from '../../store/access/credentials.ts';
-import { parseKeyPolicy } from '../../store/access/policy.ts';
 import {
   addAccessKey,
   changeAccessKey,

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { status, volume } from '../../../test/support/admin-data.ts';
-import type { LinkStatus } from '../../clients/admin/replication-status.ts';
+import type { LinkStatus } from '../../contracts/admin/replication-status.ts';
 import { judgeSafety, type SafetyFacts } from './safety.ts';
 
 const journal = { volume: 'a', path: '/a', state: 'ok', revision: 1, bytes: 1 } as const;

@@ -2,14 +2,14 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { ComparedSettings } from '../../base/config/site-settings.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { FailingJob } from '../../base/jobs/runner.ts';
-import type { ConsoleService } from '../../clients/admin/console-service.ts';
-import type { ServingState, StoreStatus } from '../../clients/admin/contract.ts';
-import type { Observations } from '../../clients/admin/early-warnings.ts';
-import type { GroupStatus } from '../../clients/admin/group-service.ts';
-import type { TeamUsage } from '../../clients/admin/teams.ts';
+import type { ConsoleService } from '../../contracts/admin/console-service.ts';
+import type { ServingState, StoreStatus } from '../../contracts/admin/contract.ts';
+import type { Observations } from '../../contracts/admin/early-warnings.ts';
+import type { GroupStatus } from '../../contracts/admin/group-service.ts';
+import type { TeamUsage } from '../../contracts/admin/teams.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { AccessKey, Account } from '../../store/access/credentials.ts';
 import type { CacheTier } from '../../store/cache/cache-tier.ts';
 import type { SiteNode } from '../../store/catalog/records/site.ts';

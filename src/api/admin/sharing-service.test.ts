@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
-import { nameOfDigest } from '../../base/block-name.ts';
 import { seededRandom } from '../../base/random.ts';
 import { KiB, MiB } from '../../base/units.ts';
+import { nameOfDigest } from '../../contracts/storage/block-name.ts';
 import { DistinctBytes, sharingService } from './sharing-service.ts';
 
 test('blocks that the current objects under the prefix share count once', async () => {

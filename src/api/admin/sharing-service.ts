@@ -1,7 +1,7 @@
 /** Measures how much data the objects under a prefix share. */
 
-import type { BlockName } from '../../base/block-name.ts';
-import type { SharingService } from '../../clients/admin/sharing-service.ts';
+import type { SharingService } from '../../contracts/admin/sharing-service.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import type { BlockRef } from '../../store/catalog/codec/fields.ts';
 import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';

@@ -1,6 +1,6 @@
 /** Reports the volumes for which repair or other background work waits. */
-import { counted } from '../../base/counted.ts';
-import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
+import { counted } from '../../base/text/counted.ts';
+import { type Issue, issue, type Offer } from '../../contracts/admin/issues.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
 import type { Shortage } from '../../store/replica/room.ts';
 

@@ -1,14 +1,14 @@
 /** The part of `status` that describes the nodes of a site. */
 
 import { defaultBalancerWeight } from '../../base/config/balancer-options.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
-import { counted } from '../../base/counted.ts';
 import { sh } from '../../base/shell.ts';
-import { describeAbsence, leftOutIssue } from '../../clients/admin/causes.ts';
-import type { VolumeStatus } from '../../clients/admin/contract.ts';
-import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
-import type { BalancedNode } from '../../clients/admin/node-service.ts';
-import type { Backend, NodeStatus } from '../../clients/admin/site-status.ts';
+import { counted } from '../../base/text/counted.ts';
+import { describeAbsence, leftOutIssue } from '../../contracts/admin/causes.ts';
+import type { VolumeStatus } from '../../contracts/admin/contract.ts';
+import { type Issue, issue, type Offer } from '../../contracts/admin/issues.ts';
+import type { BalancedNode } from '../../contracts/admin/node-service.ts';
+import type { Backend, NodeStatus } from '../../contracts/admin/site-status.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { NodeState } from '../../store/catalog/nodes.ts';
 import type { SiteNode } from '../../store/catalog/records/site.ts';
 import type { Cluster } from '../../store/cluster/cluster.ts';

@@ -1,5 +1,5 @@
 import type { Sample } from '../../base/observe/metrics/metrics.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
 
 /** Defines a gauge whose values are read from the status of the store at each scrape. */
 export type StatusGauge<Status = StoreStatus> = (

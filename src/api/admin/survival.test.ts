@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
-import type { NodeStatus } from '../../clients/admin/site-status.ts';
+import type { NodeStatus } from '../../contracts/admin/site-status.ts';
 import { placeBucket } from '../../store/catalog/buckets.ts';
 import { readHoldings } from '../../store/replica/holdings.ts';
 import { helpsToWait, servingNodes, siteSurvival } from './survival.ts';

@@ -1,9 +1,9 @@
 /** Says which failures a site survives now. store/replica/survival.ts calculates the numbers. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { counted } from '../../base/counted.ts';
 import { needsForce } from '../../base/errors.ts';
-import type { NodeStatus, Survival } from '../../clients/admin/site-status.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { NodeStatus, Survival } from '../../contracts/admin/site-status.ts';
 import { classOf } from '../../store/catalog/records/bucket.ts';
 import { bucketsByClass } from '../../store/catalog/used-classes.ts';
 import { disksByNode } from '../../store/cluster/lost-nodes.ts';

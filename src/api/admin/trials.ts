@@ -1,10 +1,10 @@
 /** Foresees how the failure domains change when a second disk ends a trial, or when that disk leaves again. */
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
-import { counted } from '../../base/counted.ts';
 import { needsForce } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { diskNamesOfNew } from '../../base/mounts.ts';
+import { diskNamesOfNew } from '../../base/os/mounts.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
 import { printClass } from '../../store/layout/layout.ts';
 import { SharedDisks } from '../../store/maintenance/shared-disks.ts';

@@ -4,13 +4,13 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
-import { counted } from '../../base/counted.ts';
 import { sh } from '../../base/shell.ts';
-import { withIssues } from '../../clients/admin/causes.ts';
-import type { StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
-import type { WithheldVolume } from '../../clients/admin/old-catalog.ts';
+import { counted } from '../../base/text/counted.ts';
+import { withIssues } from '../../contracts/admin/causes.ts';
+import type { StoreStatus, VolumeStatus } from '../../contracts/admin/contract.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
+import type { WithheldVolume } from '../../contracts/admin/old-catalog.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { NodeReport, UnlistedVolume } from '../../store/cluster/node-calls.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { withheldProblem, withheldVolumes } from './withheld-volumes.ts';

@@ -2,18 +2,15 @@
 
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
-import { counted } from '../../base/counted.ts';
-import { isCodedClass } from '../../base/erasure-code.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, needsForce } from '../../base/errors.ts';
-import { parseId, type VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
-import { getOrCreate } from '../../base/memoize.ts';
-import { diskNamesOfNew } from '../../base/mounts.ts';
+import { diskNamesOfNew } from '../../base/os/mounts.ts';
 import { cmd } from '../../base/shell.ts';
-import type { JobKind } from '../../clients/admin/contract.ts';
-import { isTrial } from '../../clients/admin/shared-disks.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { JobKind } from '../../contracts/admin/contract.ts';
+import { isTrial } from '../../contracts/admin/shared-disks.ts';
 import type {
   AddedVolume,
   Forcing,
@@ -21,7 +18,10 @@ import type {
   VolumeService,
   VolumeSettings,
   VolumeStatus,
-} from '../../clients/admin/volume-service.ts';
+} from '../../contracts/admin/volume-service.ts';
+import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
+import { parseId, type VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { readPlacement } from '../../store/catalog/placement.ts';
 import { classOf } from '../../store/catalog/records/bucket.ts';
 import type { VolumeEntry, VolumeState } from '../../store/catalog/records/volume-entry.ts';

@@ -1,14 +1,14 @@
 /** Determines the current state of a volume, for `status` and `volume ls`. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { partitionCount } from '../../base/block-name.ts';
 import { deadline } from '../../base/clock.ts';
-import { engineCopiesOf, isUrl } from '../../base/config/volume-location.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { indexBytesPerBlock } from '../../base/memory-needs.ts';
-import type { VolumeCondition, VolumeStatus } from '../../clients/admin/contract.ts';
-import { volumeNames } from '../../clients/admin/volume-names.ts';
+import type { VolumeCondition, VolumeStatus } from '../../contracts/admin/contract.ts';
+import { volumeNames } from '../../contracts/admin/volume-names.ts';
+import { partitionCount } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { indexBytesPerBlock } from '../../contracts/storage/memory-needs.ts';
+import { engineCopiesOf, isUrl } from '../../contracts/storage/volume-location.ts';
 import { kindOf } from '../../store/catalog/records/volume-entry.ts';
 import { type ClassLayout, copysetOfPartition } from '../../store/layout/layout.ts';
 import { isLost, type Outage, type VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';

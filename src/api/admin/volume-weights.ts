@@ -2,9 +2,9 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import type { VolumeStatus } from '../../clients/admin/contract.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
+import type { VolumeStatus } from '../../contracts/admin/contract.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
 import { classesInUse } from '../../store/maintenance/removal-plan.ts';
 import { changeManyVolumes } from '../../store/replica/change-volumes.ts';

@@ -5,9 +5,9 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
-import type { JobProgress } from '../../clients/admin/contract.ts';
+import type { JobProgress } from '../../contracts/admin/contract.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import {
   type ClassLayout,
   copysetOfPartition,

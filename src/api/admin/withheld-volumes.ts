@@ -3,9 +3,9 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
-import type { WithheldVolume } from '../../clients/admin/old-catalog.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
+import type { WithheldVolume } from '../../contracts/admin/old-catalog.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { acceptClaims, readWithheld } from '../../store/catalog/volume-claims.ts';
 import { maxOpeningMs } from '../../store/maintenance/adopt.ts';
 import { stateOnReturn } from '../../store/maintenance/volume-monitor.ts';

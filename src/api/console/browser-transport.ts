@@ -1,16 +1,15 @@
 /** Carries one S3 request of the browser and its response over node:http, and keeps the response harmless. */
-
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream';
 import { raceAbort } from '../../base/async/abort.ts';
-import { freeIfWhole } from '../../base/block-memory.ts';
-import type { ByteSource } from '../../base/byte-source.ts';
 import { type Clock, deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { httpBudgetOf, joinTinyPieces, type ReadBudget } from '../../base/read-budget.ts';
-import { writeAndWait } from '../../base/write-and-wait.ts';
-import { percentDecode, splitTarget, uriEncode } from '../../clients/s3/sigv4/canonical.ts';
+import { freeIfWhole } from '../../base/memory/block-memory.ts';
+import { httpBudgetOf, joinTinyPieces, type ReadBudget } from '../../base/net/read-budget.ts';
+import type { ByteSource } from '../../base/streams/byte-source.ts';
+import { writeAndWait } from '../../base/streams/write-and-wait.ts';
+import { percentDecode, splitTarget, uriEncode } from '../../contracts/s3/sigv4/canonical.ts';
 import { ArrivingBody } from '../s3/http/arriving-body.ts';
 import { ClientWait, type ReplyHead, type SideWriter, type Transport } from '../s3/http/transport.ts';
 import type { S3Limits } from '../s3/limits.ts';

@@ -1,11 +1,11 @@
 /** Routes the requests of browsers on the admin listener. See docs/design/access.md. */
 import type { ServerResponse } from 'node:http';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { currentTeam } from '../../base/async/current-team.ts';
 import { type CopysetError, toCopysetError, toWire } from '../../base/errors.ts';
-import type { Gate } from '../../clients/admin/caller.ts';
-import { consolePaths } from '../../clients/admin/console-contract.ts';
-import { pathPrefix, statusOf } from '../../clients/admin/wire.ts';
+import { currentTeam } from '../../base/teams/current-team.ts';
+import type { Gate } from '../../contracts/admin/caller.ts';
+import { consolePaths } from '../../contracts/admin/console-contract.ts';
+import { pathPrefix, statusOf } from '../../contracts/admin/wire.ts';
 import { rightsOf } from '../admin/authorize.ts';
 import type { BrowserServer } from '../admin/http/server.ts';
 import { contextOf } from '../s3/sender-context.ts';

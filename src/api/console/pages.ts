@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import type { ServerResponse } from 'node:http';
 import { extname, join } from 'node:path';
 import { getMimeType } from 'hono/utils/mime';
-import { BoundedMap } from '../../base/bounded-map.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { ConsoleParts } from './parts.ts';
 import type { Visit } from './visit.ts';

@@ -2,7 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Random } from '../../base/random.ts';
-import type { RoleStatus } from '../../clients/admin/role-service.ts';
+import type { RoleStatus } from '../../contracts/admin/role-service.ts';
 import type { EndedTokens } from '../../store/access/ended-tokens.ts';
 import type { HandlerOptions } from '../admin/http/handle.ts';
 import type { AdminForBrowsers } from '../admin/http/server.ts';

@@ -1,10 +1,10 @@
 /** Tells the page what its user may do, so that it can leave out the rest. The real requests are checked anyway. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { Permission, Session } from '../../clients/admin/console-contract.ts';
-import { operationNames } from '../../clients/admin/operations.ts';
-import { type Action, actions } from '../../store/access/action.ts';
-import { substitute } from '../../store/access/conditions.ts';
+import type { Permission, Session } from '../../contracts/admin/console-contract.ts';
+import { operationNames } from '../../contracts/admin/operations.ts';
+import { type Action, actions } from '../../contracts/policy/action.ts';
+import { substitute } from '../../contracts/policy/conditions.ts';
 import type { User as KeyUser } from '../../store/access/credentials.ts';
 import { mayCall } from '../admin/authorize.ts';
 import type { Authorizer } from '../s3/authorizer.ts';

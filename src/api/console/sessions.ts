@@ -10,15 +10,15 @@
 import type { ServerResponse } from 'node:http';
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { assignRequestTo } from '../../base/async/current-team.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
 import { settlesWithin } from '../../base/clock.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
-import { getOrCreate } from '../../base/memoize.ts';
-import { type HeaderPair, signHeaders } from '../../clients/s3/sigv4/sign.ts';
+import { assignRequestTo } from '../../base/teams/current-team.ts';
+import { StepBudget } from '../../contracts/policy/step-budget.ts';
+import { type HeaderPair, signHeaders } from '../../contracts/s3/sigv4/sign.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import type { Token } from '../../store/access/ended-tokens.ts';
-import { StepBudget } from '../../store/access/step-budget.ts';
 import { teamOf } from '../../store/access/teams.ts';
 import {
   type Grant,

@@ -2,9 +2,9 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { ShareLink, ShareRequest } from '../../clients/admin/console-contract.ts';
-import { uriEncode } from '../../clients/s3/sigv4/canonical.ts';
-import { presignTarget } from '../../clients/s3/sigv4/sign.ts';
+import type { ShareLink, ShareRequest } from '../../contracts/admin/console-contract.ts';
+import { uriEncode } from '../../contracts/s3/sigv4/canonical.ts';
+import { presignTarget } from '../../contracts/s3/sigv4/sign.ts';
 import { teamOf } from '../../store/access/teams.ts';
 import { issueTemporaryCredentials } from '../../store/access/temporary-credentials.ts';
 import { checkBucketName, checkKey } from '../../store/object/names.ts';

@@ -1,9 +1,9 @@
 /** Checks the access key or the link with which a visitor signs in. */
 import { hash, timingSafeEqual } from 'node:crypto';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { SignIn } from '../../clients/admin/console-contract.ts';
+import type { SignIn } from '../../contracts/admin/console-contract.ts';
 import { CredentialFinder } from '../../store/access/temporary-credentials.ts';
 import { hideInternals } from '../admin/key-gate.ts';
 import { readLink } from './links.ts';

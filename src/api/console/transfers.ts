@@ -4,13 +4,13 @@
  * pass in either direction, and no response can become a page or a script.
  */
 import type { ServerResponse } from 'node:http';
-import { currentTeam } from '../../base/async/current-team.ts';
-import { TeamPlaces } from '../../base/async/team-places.ts';
 import { hex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { idBytes, type RequestId } from '../../base/ids.ts';
-import { splitTarget } from '../../clients/s3/sigv4/canonical.ts';
-import type { HeaderPair } from '../../clients/s3/sigv4/sign.ts';
+import { currentTeam } from '../../base/teams/current-team.ts';
+import { TeamPlaces } from '../../base/teams/team-places.ts';
+import { splitTarget } from '../../contracts/s3/sigv4/canonical.ts';
+import type { HeaderPair } from '../../contracts/s3/sigv4/sign.ts';
+import { idBytes, type RequestId } from '../../contracts/storage/ids.ts';
 import { allowSlowBody } from '../admin/http/listener.ts';
 import { newQueues } from '../s3/http/admission.ts';
 import { Exchange } from '../s3/http/exchange.ts';

@@ -7,8 +7,8 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createLocalJWKSet, type JSONWebKeySet, type JWTVerifyGetKey } from 'jose';
-import { readAuthorities } from '../../base/authorities-file.ts';
 import type { Clock } from '../../base/clock.ts';
+import { readAuthorities } from '../../base/net/authorities-file.ts';
 import type { OwnCluster } from './known-issuers.ts';
 import { describeFailure, type ProviderFetch, providerFetch, unusable } from './provider-fetch.ts';
 

@@ -1,8 +1,8 @@
 /** What the verified claims of a token mean for roles. */
 
-import type { RoleTrust } from '../../clients/admin/role-service.ts';
-import { emptyContext } from '../../store/access/action.ts';
-import { matchesPattern } from '../../store/access/conditions.ts';
+import type { RoleTrust } from '../../contracts/admin/role-service.ts';
+import { emptyContext } from '../../contracts/policy/action.ts';
+import { matchesPattern } from '../../contracts/policy/conditions.ts';
 
 export type JwtClaims = Readonly<Record<string, unknown>> & { readonly sub: string };
 

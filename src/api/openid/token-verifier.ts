@@ -1,10 +1,10 @@
 /** Verifies the JSON Web Tokens with which people and pods assume roles. Sources: RFC 7519 and RFC 8725. */
 import { createLocalJWKSet, decodeJwt, decodeProtectedHeader, errors, type JWTVerifyGetKey, jwtVerify } from 'jose';
-import { BoundedMap } from '../../base/bounded-map.ts';
 import type { Clock } from '../../base/clock.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { getOrCreate } from '../../base/memoize.ts';
-import type { RoleTrust } from '../../clients/admin/role-service.ts';
+import type { RoleTrust } from '../../contracts/admin/role-service.ts';
 import { clusterKeys, discoveredKeys, type IssuerKeys } from './issuer-keys.ts';
 import type { JwtClaims } from './jwt-claims.ts';
 import type { KnownIssuers } from './known-issuers.ts';

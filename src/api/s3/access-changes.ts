@@ -4,9 +4,10 @@
  *
  * All tags count, because the policy of any key or role may test them.
  */
-import type { CannedAcl } from '../../base/acl.ts';
+
 import { isCopysetError } from '../../base/errors.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
+import type { CannedAcl } from '../../contracts/s3/acl.ts';
 import { isPublicAcl } from '../../store/access/decide.ts';
 import type { ObjectInfo, ObjectStore, Tags } from '../../store/object/store.ts';
 

@@ -10,9 +10,9 @@ import {
 import { type HeaderList, presign, signedChunks } from '../../../test/support/s3-signer.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { amzDate } from '../../clients/s3/sigv4/canonical.ts';
+import { type Policy, parsePolicy } from '../../contracts/policy/policy.ts';
+import { amzDate } from '../../contracts/s3/sigv4/canonical.ts';
 import type { BucketAccess } from '../../store/access/decide.ts';
-import { type Policy, parsePolicy } from '../../store/access/policy.ts';
 import { parseCors } from './cors.ts';
 
 type Asked = {

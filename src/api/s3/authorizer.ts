@@ -1,12 +1,14 @@
 /** Authenticates and authorizes every request before its operation runs and before its body is read. */
 
-import type { CannedAcl } from '../../base/acl.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
-import type { BucketIds } from '../../base/ids.ts';
-import type { Action, ConditionValues, Resource } from '../../store/access/action.ts';
+import type { Action, ConditionValues, Resource } from '../../contracts/policy/action.ts';
+import type { Policy } from '../../contracts/policy/policy.ts';
+import { StepBudget } from '../../contracts/policy/step-budget.ts';
+import type { CannedAcl } from '../../contracts/s3/acl.ts';
+import type { BucketIds } from '../../contracts/storage/ids.ts';
 import {
   alwaysAllowsRoot,
   type BucketAccess,
@@ -18,8 +20,6 @@ import {
   objectGrants,
   publicAcls,
 } from '../../store/access/decide.ts';
-import type { Policy } from '../../store/access/policy.ts';
-import { StepBudget } from '../../store/access/step-budget.ts';
 import type { ObjectStore, Tags } from '../../store/object/store.ts';
 import type { KnownIssuers } from '../openid/known-issuers.ts';
 import { type AccessOf, ownerOnly, Policies } from './bucket-policies.ts';

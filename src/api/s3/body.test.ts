@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import { afterEach, describe, expect, test } from 'vitest';
 import { sha256Hex, sign, signedChunks, unsignedChunks } from '../../../test/support/s3-signer.ts';
-import { byteSourceOf, type PooledBuffer } from '../../base/byte-source.ts';
-import { copiesOf } from '../../base/byte-stages.ts';
 import { concatBytes, hex, utf8 } from '../../base/bytes.ts';
-import { type ChecksumKind, startChecksum } from '../../base/checksum.ts';
+import { byteSourceOf, type PooledBuffer } from '../../base/streams/byte-source.ts';
+import { copiesOf } from '../../base/streams/byte-stages.ts';
+import { type ChecksumKind, startChecksum } from '../../contracts/s3/checksum.ts';
 import { expectEmpty, Payload, readDocument, readExpectedBody } from './body.ts';
 import { toFailure } from './errors.ts';
 import { base64 } from './fields/values.ts';

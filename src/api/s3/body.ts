@@ -6,14 +6,14 @@
 
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { Computation } from '../../base/async/computation.ts';
 import { computeInSteps, Steps } from '../../base/async/steps.ts';
-import type { ByteSink, ByteSource } from '../../base/byte-source.ts';
-import { copiesOf } from '../../base/byte-stages.ts';
 import { asBuffer, concatBytes, equalBytes, fromUtf8, totalBytes } from '../../base/bytes.ts';
-import { type ChecksumKind, type ObjectChecksum, startChecksum } from '../../base/checksum.ts';
-import type { Computation } from '../../base/computation.ts';
-import { BodyHasher, startHash } from '../../base/hash.ts';
-import type { ChunkSeed } from '../../clients/s3/sigv4/signing-key.ts';
+import { BodyHasher, startHash } from '../../base/hash/hash.ts';
+import type { ByteSink, ByteSource } from '../../base/streams/byte-source.ts';
+import { copiesOf } from '../../base/streams/byte-stages.ts';
+import { type ChecksumKind, type ObjectChecksum, startChecksum } from '../../contracts/s3/checksum.ts';
+import type { ChunkSeed } from '../../contracts/s3/sigv4/signing-key.ts';
 import type { Body, BodySeal } from '../../store/object/store.ts';
 import { s3Error } from './errors.ts';
 import { checksumHeader, checksumKindOf, checksumNames, parseChecksum } from './fields/checksums.ts';

@@ -1,13 +1,13 @@
 /** The policies, ACLs and CORS rules of buckets, read from the store for every request that needs them. */
 
-import { newPublicAccessBlock } from '../../base/acl.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { type Policy, parsePolicy, type Statement } from '../../store/access/policy.ts';
+import { type Policy, parsePolicy, type Statement } from '../../contracts/policy/policy.ts';
+import { newPublicAccessBlock } from '../../contracts/s3/acl.ts';
 import type { BucketDocuments, ObjectStore } from '../../store/object/store.ts';
 import type { AccessOf } from './bucket-policies.ts';
 import { type CorsOf, parseCors } from './cors.ts';

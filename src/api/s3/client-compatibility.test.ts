@@ -4,7 +4,7 @@ import { crc32 } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { elementTexts, errorCode, startTestS3Api, type TestS3Api, testKey } from '../../../test/support/s3-api.ts';
 import { emptySha256, type HeaderList, presignV2, sign, unsignedChunks } from '../../../test/support/s3-signer.ts';
-import { amzDate } from '../../clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../contracts/s3/sigv4/canonical.ts';
 
 const partBytes = 5 * 2 ** 20;
 

@@ -5,8 +5,8 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { isHeaderName } from '../../base/header-syntax.ts';
-import { memoize } from '../../base/memoize.ts';
+import { memoize } from '../../base/collections/memoize.ts';
+import { isHeaderName } from '../../base/net/header-syntax.ts';
 import { checkBucketName } from '../../store/object/names.ts';
 import { s3Error } from './errors.ts';
 import { isHubRequest, parseHubTarget } from './hub-api.ts';

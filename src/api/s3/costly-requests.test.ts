@@ -1,10 +1,10 @@
 /** Requests that are cheap to send and would be costly to serve. */
 import { expect, test, vi } from 'vitest';
 import { errorCode, startTestS3Api, type TestS3Api } from '../../../test/support/s3-api.ts';
-import { shareOf } from '../../base/async/fair-shares.ts';
 import { afterTurn } from '../../base/clock.ts';
+import { shareOf } from '../../base/teams/fair-shares.ts';
 import { KiB } from '../../base/units.ts';
-import { StepBudget } from '../../store/access/step-budget.ts';
+import { StepBudget } from '../../contracts/policy/step-budget.ts';
 
 const objects = { Action: 's3:*', Resource: 'arn:aws:s3:::bucket/*' };
 /** With `slowHeaders`, each pattern takes a million steps. */

@@ -4,10 +4,10 @@
  */
 
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import type { BucketIds } from '../../base/ids.ts';
 import { KiB } from '../../base/units.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
-import { splitTarget } from '../../clients/s3/sigv4/canonical.ts';
+import { splitTarget } from '../../contracts/s3/sigv4/canonical.ts';
+import type { BucketIds } from '../../contracts/storage/ids.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { edgeOfKey } from '../../store/access/edge-keys.ts';
 import type { ForwardedRequest } from '../../store/object/forwarded-request.ts';

@@ -6,7 +6,7 @@
 
 import { CopysetError, type ErrorCode, type ErrorDetails, type ErrorKind, toCopysetError } from '../../base/errors.ts';
 import { isObstacle, obstacles } from '../../base/obstacles.ts';
-import type { Action, Resource } from '../../store/access/action.ts';
+import type { Action, Resource } from '../../contracts/policy/action.ts';
 
 type Entry = { readonly status: number; readonly text: string };
 

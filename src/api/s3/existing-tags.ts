@@ -4,10 +4,10 @@
  */
 
 import { isCopysetError } from '../../base/errors.ts';
-import type { ConditionValues, Resource } from '../../store/access/action.ts';
+import type { ConditionValues, Resource } from '../../contracts/policy/action.ts';
+import { testsExistingTags } from '../../contracts/policy/policy.ts';
+import { seesExistingTags } from '../../contracts/policy/tag-keys.ts';
 import { type Identity, policiesOf } from '../../store/access/credentials.ts';
-import { testsExistingTags } from '../../store/access/policy.ts';
-import { seesExistingTags } from '../../store/access/tag-keys.ts';
 import type { Tags } from '../../store/object/store.ts';
 import type { Policies } from './bucket-policies.ts';
 import type { Permission, RequestInput } from './operation.ts';

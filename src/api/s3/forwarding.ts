@@ -10,11 +10,11 @@
  * A wrong choice is harmless, because the catalog rejects with `site.not_home` whatever this site may not commit.
  */
 
-import { currentTeam } from '../../base/async/current-team.ts';
-import type { ByteSource, PooledBuffer } from '../../base/byte-source.ts';
-import { copiesOf } from '../../base/byte-stages.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { isHeaderName, isHeaderValue } from '../../base/header-syntax.ts';
+import { isHeaderName, isHeaderValue } from '../../base/net/header-syntax.ts';
+import type { ByteSource, PooledBuffer } from '../../base/streams/byte-source.ts';
+import { copiesOf } from '../../base/streams/byte-stages.ts';
+import { currentTeam } from '../../base/teams/current-team.ts';
 import { KiB } from '../../base/units.ts';
 import type { ForwardedRequest, ForwardOptions } from '../../store/object/forwarded-request.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';

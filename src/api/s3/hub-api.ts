@@ -3,10 +3,10 @@
  * and load balancers. The module `hub` implements it.
  */
 
-import type { Requester } from '../../base/async/fair-shares.ts';
-import type { ByteSource } from '../../base/byte-source.ts';
 import { utf8 } from '../../base/bytes.ts';
-import { splitTarget } from '../../clients/s3/sigv4/canonical.ts';
+import type { ByteSource } from '../../base/streams/byte-source.ts';
+import type { Requester } from '../../base/teams/fair-shares.ts';
+import { splitTarget } from '../../contracts/s3/sigv4/canonical.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import type { BeginAccessChange } from './access-changes.ts';
 import type { S3Failure } from './errors.ts';

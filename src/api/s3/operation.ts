@@ -5,13 +5,13 @@
  * operations/ and add it to the list at the end of that file.
  */
 
-import type { Requester } from '../../base/async/fair-shares.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
 import { encodeInSteps } from '../../base/async/steps.ts';
-import type { PooledBuffer } from '../../base/byte-source.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import type { WriteOrigin } from '../../base/notifications.ts';
-import type { Action, ConditionValues, Resource } from '../../store/access/action.ts';
+import type { PooledBuffer } from '../../base/streams/byte-source.ts';
+import type { Requester } from '../../base/teams/fair-shares.ts';
+import type { Action, ConditionValues, Resource } from '../../contracts/policy/action.ts';
+import type { WriteOrigin } from '../../contracts/s3/notifications.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import type { ObjectReader, ObjectStore } from '../../store/object/store.ts';
 import type { BeginAccessChange } from './access-changes.ts';

@@ -11,7 +11,7 @@ import {
 } from '../../../test/support/s3-api.ts';
 import { type HeaderList, presignV2, sign, unsignedChunks } from '../../../test/support/s3-signer.ts';
 import { systemClock } from '../../base/clock.ts';
-import { amzDate } from '../../clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../contracts/s3/sigv4/canonical.ts';
 
 const everything = { Effect: 'Allow', Action: 's3:*', Resource: '*' };
 const wholeBucket = ['arn:aws:s3:::bucket', 'arn:aws:s3:::bucket/*'];

@@ -3,10 +3,10 @@
  * that have only a grant for everybody. Any bucket can be a hub, so the rule applies in all of them.
  */
 
-import { memoize } from '../../base/memoize.ts';
-import { isRevisionKey, privateRoots } from '../../clients/hub/format/layout.ts';
+import { memoize } from '../../base/collections/memoize.ts';
+import { isRevisionKey, privateRoots } from '../../contracts/hub/layout.ts';
+import type { Policy, Statement } from '../../contracts/policy/policy.ts';
 import type { Identity } from '../../store/access/credentials.ts';
-import type { Policy, Statement } from '../../store/access/policy.ts';
 import type { VersionPage } from '../../store/object/store.ts';
 import { s3Error } from './errors.ts';
 import type { ScopedPermission } from './existing-tags.ts';

@@ -1,7 +1,13 @@
 /** Keeps a request body available for another site, in case this site turns out to be the wrong one for the request. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { type ByteSink, type ByteSource, byteSourceOf, type PooledBuffer, unpooled } from '../../base/byte-source.ts';
-import { observed } from '../../base/byte-stages.ts';
+import {
+  type ByteSink,
+  type ByteSource,
+  byteSourceOf,
+  type PooledBuffer,
+  unpooled,
+} from '../../base/streams/byte-source.ts';
+import { observed } from '../../base/streams/byte-stages.ts';
 
 export class RepeatableBody implements ByteSource {
   readonly #source: ByteSource;

@@ -1,9 +1,9 @@
 /** Assembles the wrappers of the object store that depend on the sender of a request. */
 
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { BucketIds } from '../../base/ids.ts';
-import type { Membership } from '../../base/team.ts';
+import type { Membership } from '../../base/teams/team.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
+import type { BucketIds } from '../../contracts/storage/ids.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { chargingKeys } from '../../store/object/limits/charge-keys.ts';
 import type { ObjectStore, WriteOptions } from '../../store/object/store.ts';

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
-import { uriEncode } from '../../clients/s3/sigv4/canonical.ts';
+import { uriEncode } from '../../contracts/s3/sigv4/canonical.ts';
 import { toFailure } from './errors.ts';
 import { bucketOfHost, HeaderFields, parseHead, parseTarget } from './request.ts';
 

@@ -5,8 +5,8 @@
  */
 
 import { fromUtf8 } from '../../base/bytes.ts';
-import { isHeaderName, isHeaderText } from '../../base/header-syntax.ts';
-import { percentDecode, queryPairs, splitTarget } from '../../clients/s3/sigv4/canonical.ts';
+import { isHeaderName, isHeaderText } from '../../base/net/header-syntax.ts';
+import { percentDecode, queryPairs, splitTarget } from '../../contracts/s3/sigv4/canonical.ts';
 import type { ForwardingEdge } from '../../store/object/forwarded-request.ts';
 import { checkBucketName, checkKey, maxKeyBytes } from '../../store/object/names.ts';
 import { s3Error } from './errors.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { isCopysetError } from '../../base/errors.ts';
-import { actions } from '../../store/access/action.ts';
+import { actions } from '../../contracts/policy/action.ts';
 import { toFailure } from './errors.ts';
 import { type AnyOperation, emptyReply, type Operation } from './operation.ts';
 import { operations } from './operations/operations.ts';

@@ -9,7 +9,7 @@
 
 import { assert } from '../../base/assert.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import { actions } from '../../store/access/action.ts';
+import { actions } from '../../contracts/policy/action.ts';
 import { s3Error } from './errors.ts';
 import { checksumKindOf } from './fields/checksums.ts';
 import { fenceHeader } from './fields/fence.ts';

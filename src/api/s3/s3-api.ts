@@ -3,11 +3,11 @@
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Permit } from '../../base/async/semaphore.ts';
-import type { ByteSource } from '../../base/byte-source.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { plainAddress } from '../../base/ip-range.ts';
-import { canonicalPath, splitTarget } from '../../clients/s3/sigv4/canonical.ts';
+import { plainAddress } from '../../base/net/ip-range.ts';
+import type { ByteSource } from '../../base/streams/byte-source.ts';
+import { canonicalPath, splitTarget } from '../../contracts/s3/sigv4/canonical.ts';
 import type { LimitCalls } from '../../store/object/limits/contract.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import { type AuthorizedRequest, Authorizer, type AuthorizerOptions } from './authorizer.ts';

@@ -3,8 +3,8 @@
  * deleted and another tenant creates one of the same name. The old bucket's policy must not open the new one.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BucketIds } from '../../base/ids.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
+import type { BucketIds } from '../../contracts/storage/ids.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 
 export function inSameBuckets(store: ObjectStore, bucketIds: BucketIds): Wrapper<ObjectStore> {

@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest';
+import { StepBudget } from '../../contracts/policy/step-budget.ts';
 import { anonymous } from '../../store/access/credentials.ts';
-import { StepBudget } from '../../store/access/step-budget.ts';
 import { HeaderFields } from './request.ts';
 import { contextOf, type Sender } from './sender-context.ts';
 

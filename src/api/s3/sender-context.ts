@@ -3,13 +3,13 @@
  * condition context keys", AWS IAM User Guide; "Amazon S3 Signature Version 4 Authentication Specific Policy Keys".
  */
 
-import { plainAddress } from '../../base/ip-range.ts';
-import { getOrCreate, memoize } from '../../base/memoize.ts';
-import { parseAmzDate } from '../../clients/s3/sigv4/canonical.ts';
-import { type ConditionValues, type RequestContext, type SenderKey, unread } from '../../store/access/action.ts';
+import { getOrCreate, memoize } from '../../base/collections/memoize.ts';
+import { plainAddress } from '../../base/net/ip-range.ts';
+import { type ConditionValues, type RequestContext, type SenderKey, unread } from '../../contracts/policy/action.ts';
+import type { StepBudget } from '../../contracts/policy/step-budget.ts';
+import { isExistingTagKey, isTagKey, tagValue } from '../../contracts/policy/tag-keys.ts';
+import { parseAmzDate } from '../../contracts/s3/sigv4/canonical.ts';
 import { rootArn } from '../../store/access/credentials.ts';
-import type { StepBudget } from '../../store/access/step-budget.ts';
-import { isExistingTagKey, isTagKey, tagValue } from '../../store/access/tag-keys.ts';
 import { headerText } from './request.ts';
 import type { Authenticated } from './signature/authenticate.ts';
 import type { Client } from './trusted-proxies.ts';

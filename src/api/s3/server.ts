@@ -1,8 +1,7 @@
 /** Starts the S3 API. */
-
 import { hex } from '../../base/bytes.ts';
-import { idBytes, type RequestId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
+import { idBytes, type RequestId } from '../../contracts/storage/ids.ts';
 import type { Credentials } from '../../store/access/credentials.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';
 import { checkFromEdge } from './edge-requests.ts';

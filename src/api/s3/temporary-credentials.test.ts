@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { errorCode, startTestS3Api, type TestS3Api, testAccountId, testKey } from '../../../test/support/s3-api.ts';
 import { systemClock } from '../../base/clock.ts';
 import { systemRandom as random } from '../../base/random.ts';
-import type { HeaderPair } from '../../clients/s3/sigv4/sign.ts';
+import type { HeaderPair } from '../../contracts/s3/sigv4/sign.ts';
 import { SecretBox, storeCredentials } from '../../store/access/credentials.ts';
 import {
   type Grant,

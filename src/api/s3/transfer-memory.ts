@@ -9,13 +9,13 @@
  *    If only the limits of its team slow it, it hurries instead.
  */
 
-import { type Requester, shareOf } from '../../base/async/fair-shares.ts';
 import { MemoryBudget } from '../../base/async/memory-budget.ts';
 import type { Permit } from '../../base/async/semaphore.ts';
-import type { ByteSource } from '../../base/byte-source.ts';
-import { observed } from '../../base/byte-stages.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import type { ByteSource } from '../../base/streams/byte-source.ts';
+import { observed } from '../../base/streams/byte-stages.ts';
+import { type Requester, shareOf } from '../../base/teams/fair-shares.ts';
 import { KiB } from '../../base/units.ts';
 
 /** The connection of one request. */

@@ -5,7 +5,7 @@
 import { isIP, type Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { assert } from '../../base/assert.ts';
-import { ipRange, plainAddress } from '../../base/ip-range.ts';
+import { ipRange, plainAddress } from '../../base/net/ip-range.ts';
 import type { HeaderFields } from './request.ts';
 
 /** The sender of a request, and whether it used TLS. `tlsVersion`, such as `1.3`, is unknown behind a proxy. */

@@ -3,9 +3,9 @@
  * number of elements and the length of their texts. The caller must limit the size.
  */
 import { SaxesParser } from 'saxes';
+import { type Computation, computeAtOnce } from '../../base/async/computation.ts';
 import { computeInSteps } from '../../base/async/steps.ts';
-import { type Computation, computeAtOnce } from '../../base/computation.ts';
-import { buildXmlTree } from '../../base/xml-tree.ts';
+import { buildXmlTree } from '../../base/text/xml-tree.ts';
 import { s3Error } from './errors.ts';
 
 export class XmlElement {

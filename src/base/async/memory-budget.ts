@@ -6,8 +6,8 @@
 
 import type { Clock } from '../clock.ts';
 import { CopysetError } from '../errors.ts';
+import { FairShares, type Requester, type ShareOptions, type ShareRequest } from '../teams/fair-shares.ts';
 import { type CallOptions, LinkedAbort, raceAbort, throwIfAborted } from './abort.ts';
-import { FairShares, type Requester, type ShareOptions, type ShareRequest } from './fair-shares.ts';
 import type { Permit } from './semaphore.ts';
 
 export type Reservation = Permit & {

@@ -1,6 +1,7 @@
 /** Lets concurrent callers share a read without getting an old result. */
+
+import { runForTeam, serverTeam } from '../teams/current-team.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from './abort.ts';
-import { runForTeam, serverTeam } from './current-team.ts';
 
 type Run<T> = { readonly result: Promise<T>; readonly abandoned: AbortController; callers: number };
 

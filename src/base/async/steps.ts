@@ -4,11 +4,11 @@
  * promises that are already resolved.
  */
 import { type Clock, systemClock } from '../clock.ts';
-import { type Computation, mapping } from '../computation.ts';
-import { perThread } from '../per-thread.ts';
+import { perThread } from '../collections/per-thread.ts';
+import { TeamSemaphore } from '../teams/team-semaphore.ts';
+import { type threadTime, threadTimeOf } from '../teams/thread-time.ts';
 import { type CallOptions, throwIfAborted } from './abort.ts';
-import { TeamSemaphore } from './team-semaphore.ts';
-import { type threadTime, threadTimeOf } from './thread-time.ts';
+import { type Computation, mapping } from './computation.ts';
 
 /**
  * Write `if (steps.isPauseDue()) await steps.pause(call)` directly before each piece of work. With another `await` in

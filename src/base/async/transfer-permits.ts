@@ -8,10 +8,10 @@
  * transfer that has lost its permit counts again once it uses the disks.
  */
 import type { Clock } from '../clock.ts';
+import { TeamQueue } from '../teams/team-queue.ts';
 import type { CallOptions } from './abort.ts';
 import type { BodyMemory, Reservation } from './memory-budget.ts';
 import { noPermit, type Permit } from './semaphore.ts';
-import { TeamQueue } from './team-queue.ts';
 
 /** What a transfer is waiting for. `network` means a volume in a storage engine, such as S3. */
 export type WaitReason = 'client' | 'disks' | 'network';

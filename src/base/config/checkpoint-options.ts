@@ -1,5 +1,5 @@
 /** The part of the table of options (options.ts) for checkpoints and their rules. */
-import { defaultGraceMs } from '../checkpoints/contract.ts';
+import { defaultGraceMs } from '../../contracts/checkpoints/contract.ts';
 import { option, optional } from './option.ts';
 import { anyText, duration, integer, switchValue } from './value.ts';
 

@@ -4,7 +4,7 @@
  */
 import { utf8 } from '../bytes.ts';
 import { CopysetError } from '../errors.ts';
-import { crc32c } from '../hash.ts';
+import { crc32c } from '../hash/hash.ts';
 
 export function withChecksumLine(text: string): string {
   const advice = 'You can append options. Delete this line before you change anything else.';

@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { isCopysetError } from '../errors.ts';
+import { nearestName } from '../text/spelling.ts';
 import { parseConfig, readConfigFile } from './file.ts';
 import { keyOf, type OptionName, options } from './options.ts';
 import { rejectMisspelledVariables, resolveWithOrigins } from './resolve.ts';
-import { nearestName } from './spelling.ts';
 
 const names = ['dir', 'listen', 'volumes', 'replicas', 'memoryBytes', 'hostDomains', 'rootSecretKey'] as const;
 

@@ -2,11 +2,11 @@
 import { open } from 'node:fs/promises';
 import { isMap, isScalar, isSeq, LineCounter, type Node, type Pair, parseDocument } from 'yaml';
 import { CopysetError } from '../errors.ts';
-import { decodeTextFile } from '../text-file.ts';
+import { nearestName, seeChangelog } from '../text/spelling.ts';
+import { decodeTextFile } from '../text/text-file.ts';
 import { verifyChecksumLine } from './checksum-line.ts';
 import type { Option } from './option.ts';
 import { keyOf, type OptionName, options } from './options.ts';
-import { nearestName, seeChangelog } from './spelling.ts';
 import { type RowsType, readValue, type ValueType } from './value.ts';
 
 export type FileEntry = { readonly value: unknown; readonly line: number };

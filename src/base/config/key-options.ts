@@ -1,5 +1,5 @@
 /** The part of the table of options (options.ts) for the root key and other access keys. */
-import { lowestBandwidth } from '../team.ts';
+import { lowestBandwidth } from '../teams/team.ts';
 import { option, optional } from './option.ts';
 import { accessKeyId, bytes, integer, oneOf, path, secretKey, switchValue, type ValueType } from './value.ts';
 

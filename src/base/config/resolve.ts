@@ -1,9 +1,9 @@
 /** Reads options at startup from flags, environment and file, and records the source of each value. */
 import { CopysetError } from '../errors.ts';
+import { nearestName, seeChangelog } from '../text/spelling.ts';
 import type { ConfigFile } from './file.ts';
 import type { Option } from './option.ts';
 import { flagOf, type OptionName, options, type Values } from './options.ts';
-import { nearestName, seeChangelog } from './spelling.ts';
 import { readValue } from './value.ts';
 import { asVariable, variablePrefix as prefix, variableOf } from './variables.ts';
 

@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs';
 import { basename, dirname } from 'node:path';
-import { isPlaceholder } from '../access-key-syntax.ts';
+import { isPlaceholder } from '../../contracts/s3/access-key-syntax.ts';
 import { CopysetError } from '../errors.ts';
 
 const shorthands: readonly (readonly [RegExp, string])[] = [

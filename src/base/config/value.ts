@@ -1,10 +1,10 @@
 /** The types of option values: how each is read from text and printed. */
 
-import { accessKeyIdRules, isAccessKeyId, isSecretKey, secretKeyRules } from '../access-key-syntax.ts';
+import { accessKeyIdRules, isAccessKeyId, isSecretKey, secretKeyRules } from '../../contracts/s3/access-key-syntax.ts';
 import { CopysetError } from '../errors.ts';
-import { ipRange } from '../ip-range.ts';
-import { printUrl } from '../without-passwords.ts';
-import { seeChangelog } from './spelling.ts';
+import { ipRange } from '../net/ip-range.ts';
+import { seeChangelog } from '../text/spelling.ts';
+import { printUrl } from '../text/without-passwords.ts';
 
 export type ValueType<T> = {
   /** The expected syntax as shown in help and error messages, such as `HOST:PORT`. Empty for a switch. */

@@ -11,9 +11,9 @@
  * needs no second read for a header. docs/formats/encryption.md describes the format.
  */
 import { type CipherGCM, createCipheriv, createDecipheriv, createSecretKey } from 'node:crypto';
-import { freeIfWhole } from '../block-memory.ts';
+import { memoize } from '../collections/memoize.ts';
 import { CopysetError } from '../errors.ts';
-import { memoize } from '../memoize.ts';
+import { freeIfWhole } from '../memory/block-memory.ts';
 import type { Random } from '../random.ts';
 import { KiB } from '../units.ts';
 

@@ -3,8 +3,8 @@
  * further node, another site or a restored store needs. The ring follows changes of that file without a restart.
  */
 import type { Clock } from '../clock.ts';
+import { getOrCreate, memoize } from '../collections/memoize.ts';
 import { CopysetError, toCopysetError } from '../errors.ts';
-import { getOrCreate, memoize } from '../memoize.ts';
 import { cmd } from '../shell.ts';
 import { deriveKey } from './cipher.ts';
 import { defaultKeyName, type KeySource, noSuchKey, type WrappingKey } from './key-source.ts';

@@ -4,8 +4,8 @@
  * used, because it creates a key when a client misspells a name. Two calls do not justify a client library.
  */
 import { type CallOptions, throwIfAborted } from '../async/abort.ts';
-import { BoundedMap } from '../bounded-map.ts';
 import { type Clock, deadline } from '../clock.ts';
+import { BoundedMap } from '../collections/bounded-map.ts';
 import { CopysetError } from '../errors.ts';
 import { type KeySource, noSuchKey, type WrappingKey } from './key-source.ts';
 

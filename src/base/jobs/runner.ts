@@ -6,7 +6,7 @@
 import type { Clock } from '../clock.ts';
 import { CopysetError, type ErrorCode, throwIfBug, toCopysetError } from '../errors.ts';
 import type { Log } from '../observe/log.ts';
-import { withoutPasswords } from '../without-passwords.ts';
+import { withoutPasswords } from '../text/without-passwords.ts';
 
 export type JobRules = {
   /** The coordinator can change during a round, so its jobs must be safe to run twice. */

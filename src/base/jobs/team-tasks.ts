@@ -4,10 +4,10 @@
  * the others. So even a task that never ends delays only its own team.
  */
 import type { CallOptions } from '../async/abort.ts';
-import { runForTeam } from '../async/current-team.ts';
 import { Steps } from '../async/steps.ts';
-import { TeamSemaphore } from '../async/team-semaphore.ts';
 import type { Clock } from '../clock.ts';
+import { runForTeam } from '../teams/current-team.ts';
+import { TeamSemaphore } from '../teams/team-semaphore.ts';
 import type { RoundControl } from './runner.ts';
 
 export type TeamTask = { readonly team: string; readonly run: () => Promise<unknown> };

@@ -8,8 +8,8 @@
  */
 import type { CallOptions } from '../async/abort.ts';
 import { toCopysetError } from '../errors.ts';
-import { jsonLine } from '../json-line.ts';
-import { withoutPasswords } from '../without-passwords.ts';
+import { jsonLine } from '../text/json-line.ts';
+import { withoutPasswords } from '../text/without-passwords.ts';
 
 export type AuditEntry = {
   readonly request_id?: string;

@@ -4,8 +4,8 @@
  */
 import type { Clock } from '../clock.ts';
 import { isCopysetError } from '../errors.ts';
-import { jsonLine } from '../json-line.ts';
-import { withoutPasswords } from '../without-passwords.ts';
+import { jsonLine } from '../text/json-line.ts';
+import { withoutPasswords } from '../text/without-passwords.ts';
 
 export const logLevels = ['debug', 'info', 'warn', 'error'] as const;
 export type LogLevel = (typeof logLevels)[number];

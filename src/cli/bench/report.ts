@@ -3,12 +3,12 @@
  * no keys, and no names of hosts, buckets, objects or cache tiers.
  */
 import { arch, availableParallelism, cpus, platform, totalmem } from 'node:os';
-import { counted } from '../../base/counted.ts';
 import { sh } from '../../base/shell.ts';
+import { counted } from '../../base/text/counted.ts';
 import { MiB } from '../../base/units.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { isLoopback } from '../../clients/admin/wire.ts';
 import { type Column, printBytes, printCount, printTable } from '../../clients/terminal/print.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import { isLoopback } from '../../contracts/admin/wire.ts';
 import { version } from '../../server/version.ts';
 import { type Measurement, rangeBytes, type Sizes, shardCount } from './workloads.ts';
 

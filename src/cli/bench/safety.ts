@@ -10,9 +10,9 @@
 
 import { emptyBytes } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { S3BucketSetting } from '../../clients/s3/client.ts';
 import { isDenied, unlessDenied } from '../../clients/transfer/denied.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
 import type { RunFolder } from './run-folder.ts';
 
 const replicated = 'the bucket is replicated, so the data would cross the links and stay in the replicas for a while';

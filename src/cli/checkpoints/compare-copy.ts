@@ -1,13 +1,13 @@
 /** Compares the files of a copied checkpoint with the checksums in its commit. */
 import { mapBounded } from '../../base/async/promises.ts';
-import { type CheckedFile, maxFiles, maxLineBytes, readCheckedFiles } from '../../base/checkpoints/commit-file.ts';
-import type { ChecksumValue } from '../../base/checksum.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { startHash } from '../../base/hash.ts';
-import { parentFolder } from '../../base/last-files/names.ts';
+import { startHash } from '../../base/hash/hash.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
 import { printLine } from '../../clients/terminal/print.ts';
 import { checksumOf, fingerprintOf, isSameChecksum } from '../../clients/transfer/checksums.ts';
+import { type CheckedFile, maxFiles, maxLineBytes, readCheckedFiles } from '../../contracts/checkpoints/commit-file.ts';
+import { parentFolder } from '../../contracts/checkpoints/last-files/names.ts';
+import type { ChecksumValue } from '../../contracts/s3/checksum.ts';
 import { printS3Location } from '../s3-location.ts';
 
 export const comparisonsAtOnce = 8;

@@ -1,10 +1,10 @@
 /** Makes a job of DeepSpeed follow a rollback. */
 import { utf8 } from '../../base/bytes.ts';
-import { isLatestFile, latestName } from '../../base/checkpoints/deepspeed.ts';
-import { parentFolder } from '../../base/last-files/names.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
 import { type Output, printLine } from '../../clients/terminal/print.ts';
 import { firstObject } from '../../clients/transfer/first-object.ts';
+import { isLatestFile, latestName } from '../../contracts/checkpoints/deepspeed.ts';
+import { parentFolder } from '../../contracts/checkpoints/last-files/names.ts';
 import { printS3Location } from '../s3-location.ts';
 
 /**

@@ -1,10 +1,10 @@
 import type { Values } from '../../base/config/options.ts';
 import { bytes, readValue } from '../../base/config/value.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
-import type { BucketSettings, BucketStatus, PlacementProgress, UsableSpace } from '../../clients/admin/contract.ts';
+import { counted } from '../../base/text/counted.ts';
 import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, type Output, printBytes, printCount } from '../../clients/terminal/print.ts';
+import type { BucketSettings, BucketStatus, PlacementProgress, UsableSpace } from '../../contracts/admin/contract.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { readVersioning, setVersioning } from '../import/s3-objects.ts';
 import { followProgress } from '../progress.ts';

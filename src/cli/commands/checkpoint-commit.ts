@@ -1,13 +1,13 @@
 /** Commits one checkpoint, those of an existing run, or those of a copy. The bucket's home checks each request. */
 
 import { mapBounded } from '../../base/async/promises.ts';
-import type { CommitRequest } from '../../base/checkpoints/contract.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { counted } from '../../base/text/counted.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
 import { defineCommand, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { type Output, printBytes, printLine } from '../../clients/terminal/print.ts';
 import { firstObject } from '../../clients/transfer/first-object.ts';
+import type { CommitRequest } from '../../contracts/checkpoints/contract.ts';
 import { compareCopy, comparisonsAtOnce } from '../checkpoints/compare-copy.ts';
 import { redirectDeepSpeed } from '../checkpoints/deepspeed.ts';
 import { stepReader } from '../checkpoints/step-names.ts';

@@ -1,11 +1,11 @@
 /** Exempts a checkpoint from rules, with a mark beside its commit. That needs only a trainer's permissions. */
 import { mapBounded } from '../../base/async/promises.ts';
 import { emptyBytes } from '../../base/bytes.ts';
-import { markKey } from '../../base/checkpoints/commit-keys.ts';
-import { keepTag } from '../../base/checkpoints/contract.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printLine } from '../../clients/terminal/print.ts';
+import { markKey } from '../../contracts/checkpoints/commit-keys.ts';
+import { keepTag } from '../../contracts/checkpoints/contract.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { withHint } from '../report-error.ts';
 import { parseS3Location, printS3Location } from '../s3-location.ts';

@@ -1,14 +1,15 @@
 /** Lists, stores and removes checkpoint rules. A rule is stored only after its effect has been shown. */
-import { type CheckpointRule, defaultGraceMs } from '../../base/checkpoints/contract.ts';
-import { mayOverlap, parsePattern } from '../../base/checkpoints/pattern.ts';
-import { counted } from '../../base/counted.ts';
+
 import { CopysetError } from '../../base/errors.ts';
-import { parentFolder } from '../../base/last-files/names.ts';
 import { cmd } from '../../base/shell.ts';
+import { counted } from '../../base/text/counted.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, printBytes, printDuration } from '../../clients/terminal/print.ts';
 import { isDenied } from '../../clients/transfer/denied.ts';
+import { type CheckpointRule, defaultGraceMs } from '../../contracts/checkpoints/contract.ts';
+import { parentFolder } from '../../contracts/checkpoints/last-files/names.ts';
+import { mayOverlap, parsePattern } from '../../contracts/checkpoints/pattern.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { parseS3Location, prefixBelow } from '../s3-location.ts';
 import { printCheckpoints } from './checkpoints.ts';

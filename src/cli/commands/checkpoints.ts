@@ -1,4 +1,11 @@
 /** Lists checkpoints, and names the one from which a job resumes. The server judges them. */
+
+import { CopysetError } from '../../base/errors.ts';
+import { sh } from '../../base/shell.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { S3Client, S3SiteOptions } from '../../clients/s3/client.ts';
+import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { type Column, type Output, printBytes, printLine } from '../../clients/terminal/print.ts';
 import {
   type CheckpointQuery,
   type FileCount,
@@ -7,13 +14,7 @@ import {
   type ListedCheckpoint,
   type RunInfo,
   type Uncommitted,
-} from '../../base/checkpoints/contract.ts';
-import { counted } from '../../base/counted.ts';
-import { CopysetError } from '../../base/errors.ts';
-import { sh } from '../../base/shell.ts';
-import type { S3Client, S3SiteOptions } from '../../clients/s3/client.ts';
-import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
-import { type Column, type Output, printBytes, printLine } from '../../clients/terminal/print.ts';
+} from '../../contracts/checkpoints/contract.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { withHint } from '../report-error.ts';
 import { parseS3Location, prefixBelow, printS3Location } from '../s3-location.ts';

@@ -1,10 +1,10 @@
 /** Lists concurrent writes to multi-primary buckets, with the commands that resolve them. */
 
-import { counted } from '../../base/counted.ts';
-import type { Conflict, ConflictingVersion } from '../../clients/admin/conflict-service.ts';
+import { counted } from '../../base/text/counted.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type ConflictCommands, conflictAdvice, conflictCommands } from '../../clients/terminal/describe-links.ts';
 import { type Column, printBytes, printLine, printTable } from '../../clients/terminal/print.ts';
+import type { Conflict, ConflictingVersion } from '../../contracts/admin/conflict-service.ts';
 import { storeFlags } from '../connect-admin.ts';
 import { parseS3Location, printS3Location } from '../s3-location.ts';
 

@@ -1,8 +1,8 @@
 /** The lines of `status` about growth and disk errors. */
 
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { withVolumeNames } from '../../clients/admin/volume-names.ts';
 import { describeForecast } from '../../clients/terminal/describe-forecast.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import { withVolumeNames } from '../../contracts/admin/volume-names.ts';
 
 /** Returns an empty string if there is nothing to say. */
 export function printEarlyWarnings(store: Pick<StoreStatus, 'forecast' | 'diskErrors' | 'volumes'>): string {

@@ -4,8 +4,6 @@ import { resolve } from 'node:path';
 import { systemClock } from '../../base/clock.ts';
 import { printAddress } from '../../base/config/value.ts';
 import { sh } from '../../base/shell.ts';
-import { isEdgeDirectory } from '../../clients/admin/edge-directory.ts';
-import type { EdgeStatus, StatusAtEdge, Warmup } from '../../clients/admin/edge-service.ts';
 import {
   type Command,
   type CommandContext,
@@ -17,6 +15,8 @@ import { describeFleets } from '../../clients/terminal/describe-fleet.ts';
 import { describeFront } from '../../clients/terminal/describe-front.ts';
 import { describeSaved } from '../../clients/terminal/describe-links.ts';
 import { type Column, printBytes, printDuration, printTable } from '../../clients/terminal/print.ts';
+import { isEdgeDirectory } from '../../contracts/admin/edge-directory.ts';
+import type { EdgeStatus, StatusAtEdge, Warmup } from '../../contracts/admin/edge-service.ts';
 import { tlsOf } from '../../server/server-options.ts';
 import { describePins } from '../edge-pins.ts';
 import { followProgress } from '../progress.ts';

@@ -4,10 +4,10 @@ import { defaultKeyName, isKeyName } from '../../base/encryption/key-source.ts';
 import { type MasterKey, type MasterKeys, rotated, withNextKey } from '../../base/encryption/master-keys.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
-import { describeKeys } from '../../clients/admin/backup-service.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, printTable } from '../../clients/terminal/print.ts';
+import { describeKeys } from '../../contracts/admin/backup-service.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
 import {
   changeMasterKeys,
   createMasterKeys,

@@ -2,11 +2,8 @@
 
 import { mapBounded } from '../../base/async/promises.ts';
 import { systemClock } from '../../base/clock.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
-import type { AdminService } from '../../clients/admin/contract.ts';
-import { type FailoverReport, type FailoverStep, needsForce } from '../../clients/admin/failover-service.ts';
-import type { TakeOver } from '../../clients/admin/replication-status.ts';
+import { counted } from '../../base/text/counted.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import {
   type CommandLine,
@@ -15,6 +12,9 @@ import {
   keyOfStep,
   nextSteps,
 } from '../../clients/terminal/describe-failover.ts';
+import type { AdminService } from '../../contracts/admin/contract.ts';
+import { type FailoverReport, type FailoverStep, needsForce } from '../../contracts/admin/failover-service.ts';
+import type { TakeOver } from '../../contracts/admin/replication-status.ts';
 import { storeFlags } from '../connect-admin.ts';
 import { parseBucket } from '../s3-location.ts';
 

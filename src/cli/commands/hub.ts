@@ -1,11 +1,8 @@
 /** The commands for a bucket that is used as a Hugging Face Hub. Most need the same access key as the S3 commands. */
 
 import { systemClock } from '../../base/clock.ts';
-import { counted } from '../../base/counted.ts';
 import { cmd, sh } from '../../base/shell.ts';
-import { presenceOf, printName } from '../../clients/hub/format/browse.ts';
-import { revisionPrefix } from '../../clients/hub/format/layout.ts';
-import { maxPortableLength } from '../../clients/hub/format/tokens.ts';
+import { counted } from '../../base/text/counted.ts';
 import {
   type Call,
   type Command,
@@ -13,6 +10,9 @@ import {
   defineCommand,
   exitCodes,
 } from '../../clients/terminal/command.ts';
+import { presenceOf, printName } from '../../contracts/hub/browse.ts';
+import { revisionPrefix } from '../../contracts/hub/layout.ts';
+import { maxPortableLength } from '../../contracts/hub/tokens.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { hubAccessOf } from '../hub/hub-access.ts';
 import { revisionForm } from '../hub/hub-location.ts';

@@ -2,11 +2,11 @@
 
 import type { Values } from '../../base/config/options.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { readTextFile } from '../../base/text-file.ts';
-import type { AccessKeyStatus } from '../../clients/admin/contract.ts';
-import type { RootKeyReplacement } from '../../clients/admin/root-key-replacement.ts';
+import { readTextFile } from '../../base/text/text-file.ts';
 import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import type { Column } from '../../clients/terminal/print.ts';
+import type { AccessKeyStatus } from '../../contracts/admin/contract.ts';
+import type { RootKeyReplacement } from '../../contracts/admin/root-key-replacement.ts';
 import { readSecret } from '../../store/startup/secret-files.ts';
 import { limitChangeOf, limitOptions, limitsColumn } from './teams.ts';
 

@@ -1,13 +1,8 @@
 /** Shows what lifecycle rules would delete, and prints their lines in `status`. */
 import type { XmlFields } from '../../api/s3/xml.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { readTextFile } from '../../base/text-file.ts';
-import {
-  type LifecycleEffect,
-  type LifecycleStatus,
-  maxLifecycleStatuses,
-} from '../../clients/admin/lifecycle-service.ts';
+import { counted } from '../../base/text/counted.ts';
+import { readTextFile } from '../../base/text/text-file.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import {
   type Column,
@@ -17,6 +12,11 @@ import {
   printLine,
   printTable,
 } from '../../clients/terminal/print.ts';
+import {
+  type LifecycleEffect,
+  type LifecycleStatus,
+  maxLifecycleStatuses,
+} from '../../contracts/admin/lifecycle-service.ts';
 import { parseBucket } from '../s3-location.ts';
 
 /** On a terminal, this many objects are listed unless `--details` is given. */

@@ -1,17 +1,17 @@
 /** The lines of `status` about the replication between sites. */
 
-import { counted } from '../../base/counted.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import type { GroupStatus } from '../../clients/admin/group-service.ts';
+import { counted } from '../../base/text/counted.ts';
+import { describeSaved, describeState, printTime } from '../../clients/terminal/describe-links.ts';
+import { printLine } from '../../clients/terminal/print.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import type { GroupStatus } from '../../contracts/admin/group-service.ts';
 import {
   type BucketLink,
   type BucketReplicationStatus,
   type LinkStatus,
   linksOf,
   nameBuckets,
-} from '../../clients/admin/replication-status.ts';
-import { describeSaved, describeState, printTime } from '../../clients/terminal/describe-links.ts';
-import { printLine } from '../../clients/terminal/print.ts';
+} from '../../contracts/admin/replication-status.ts';
 
 /** If more buckets go from one site to another, they share one line. */
 const maxBucketsPerPair = 4;

@@ -1,9 +1,5 @@
 import { CopysetError } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
-import { type CatalogDatabase, type CatalogMember, describeMember } from '../../clients/admin/catalog-database.ts';
-import type { AdminService, JobProgress, StoreStatus } from '../../clients/admin/contract.ts';
-import { describeManaged } from '../../clients/admin/managed-members.ts';
-import type { NodeStatus } from '../../clients/admin/site-status.ts';
 import {
   type Command,
   type CommandContext,
@@ -13,6 +9,10 @@ import {
 } from '../../clients/terminal/command.ts';
 import { describeEstimate } from '../../clients/terminal/describe-job.ts';
 import { type Column, printBytes, printCount, printTable } from '../../clients/terminal/print.ts';
+import { type CatalogDatabase, type CatalogMember, describeMember } from '../../contracts/admin/catalog-database.ts';
+import type { AdminService, JobProgress, StoreStatus } from '../../contracts/admin/contract.ts';
+import { describeManaged } from '../../contracts/admin/managed-members.ts';
+import type { NodeStatus } from '../../contracts/admin/site-status.ts';
 import { followProgress } from '../progress.ts';
 import { nodeWait } from './node-wait.ts';
 

@@ -1,9 +1,9 @@
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { ObjectPath } from '../../clients/admin/contract.ts';
-import type { BlockCopies, BlockPlacement, LostObject } from '../../clients/admin/object-data.ts';
+import { counted } from '../../base/text/counted.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printBytes, printLine } from '../../clients/terminal/print.ts';
+import type { ObjectPath } from '../../contracts/admin/contract.ts';
+import type { BlockCopies, BlockPlacement, LostObject } from '../../contracts/admin/object-data.ts';
 import { printS3Location } from '../s3-location.ts';
 
 const objectArgument = { name: 'object', text: 'BUCKET/KEY' } as const;

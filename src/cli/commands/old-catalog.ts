@@ -1,9 +1,9 @@
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { withVolumeNames } from '../../clients/admin/volume-names.ts';
+import { counted } from '../../base/text/counted.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printDuration } from '../../clients/terminal/print.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import { withVolumeNames } from '../../contracts/admin/volume-names.ts';
 
 const consequences = `If you accept it, garbage collection deletes the data of all objects that were written later.
 If the current catalog still exists, start the store on that instead.`;

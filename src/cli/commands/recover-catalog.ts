@@ -1,9 +1,9 @@
 /** `copyset catalog recover` changes nothing. Each step that it names is a command of its own. */
 import { resolve } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
-import { hasPassword } from '../../base/without-passwords.ts';
-import { countDevSites, devSiteDirectory, devSiteNames } from '../../clients/admin/dev-site.ts';
+import { hasPassword } from '../../base/text/without-passwords.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { countDevSites, devSiteDirectory, devSiteNames } from '../../contracts/admin/dev-site.ts';
 import { storeFlags } from '../connect-admin.ts';
 import { type Advice, adviseRecovery, type Step } from '../doctor/recovery-advice.ts';
 import { isAtEdge } from './edges.ts';

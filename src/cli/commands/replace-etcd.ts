@@ -2,8 +2,8 @@
 import { resolve } from 'node:path';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { AdminService } from '../../clients/admin/contract.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import type { AdminService } from '../../contracts/admin/contract.ts';
 import type { Source } from '../../store/managed-etcd/recovery/plan.ts';
 import type { SurveyedSite } from '../../store/managed-etcd/recovery/recover-site.ts';
 import { refuseRemote, storeFlags } from '../connect-admin.ts';

@@ -3,11 +3,11 @@
 import { systemClock } from '../../base/clock.ts';
 import type { Values } from '../../base/config/options.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { AdminService } from '../../clients/admin/contract.ts';
-import type { ReplicationChange } from '../../clients/admin/replication-service.ts';
-import type { BucketReplicationStatus, LinkStatus } from '../../clients/admin/replication-status.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { describeState } from '../../clients/terminal/describe-links.ts';
+import type { AdminService } from '../../contracts/admin/contract.ts';
+import type { ReplicationChange } from '../../contracts/admin/replication-service.ts';
+import type { BucketReplicationStatus, LinkStatus } from '../../contracts/admin/replication-status.ts';
 import { followProgress } from '../progress.ts';
 import { parseBucket } from '../s3-location.ts';
 import { describeRoles } from './links.ts';

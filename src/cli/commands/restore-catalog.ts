@@ -1,11 +1,11 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { managedCatalog } from '../../base/config/value.ts';
-import { absoluteLocation, isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { sh } from '../../base/shell.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printCount } from '../../clients/terminal/print.ts';
+import { absoluteLocation, isUrl } from '../../contracts/storage/volume-location.ts';
 import { rootKeyOf } from '../../server/server-options.ts';
 import type { RestoredCatalog } from '../../store/startup/catalog/restore-catalog.ts';
 import { becomeFileOwner } from '../../store/startup/directory/file-owner.ts';

@@ -1,10 +1,9 @@
 /** `rm` deletes objects, or their versions. */
 
 import type { Values } from '../../base/config/options.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { DeleteOrder, lastFileStays } from '../../base/last-files/delete-order.ts';
 import { cmd } from '../../base/shell.ts';
+import { counted } from '../../base/text/counted.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import {
   type Call,
@@ -15,6 +14,7 @@ import {
 } from '../../clients/terminal/command.ts';
 import { printBytes } from '../../clients/terminal/print.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
+import { DeleteOrder, lastFileStays } from '../../contracts/checkpoints/last-files/delete-order.ts';
 import type { ConfirmedObjects, ListedTarget } from '../confirmed-objects.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { headObject } from '../head-object.ts';

@@ -1,12 +1,12 @@
 /** The commands that bring work to its data. They load the module `scheduling` late, so that others start quickly. */
 import { systemClock } from '../../base/clock.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { createLog } from '../../base/observe/log.ts';
-import { readTextFile } from '../../base/text-file.ts';
-import type { LocatedObject, ServingNode } from '../../clients/admin/locality-service.ts';
+import { counted } from '../../base/text/counted.ts';
+import { readTextFile } from '../../base/text/text-file.ts';
 import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printBytes, printCount, printTable } from '../../clients/terminal/print.ts';
+import type { LocatedObject, ServingNode } from '../../contracts/admin/locality-service.ts';
 import { parseS3Location } from '../s3-location.ts';
 import { type DataLocation, type Holder, locateDataSet, pagesOf } from '../scheduling/data-set.ts';
 import type { GivenWorker, ShardPlan } from '../scheduling/shard-plan.ts';

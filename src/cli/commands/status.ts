@@ -1,19 +1,5 @@
 import { systemClock } from '../../base/clock.ts';
-import { counted } from '../../base/counted.ts';
-import { neededBytes, type ServerMemory } from '../../base/memory-needs.ts';
-import { describeTierTrouble } from '../../clients/admin/cache-tiers.ts';
-import type { ClassStatus } from '../../clients/admin/class-status.ts';
-import type {
-  CacheTierStatus,
-  JournalStatus,
-  OpenUploads,
-  StoreStatus,
-  VolumeStatus,
-} from '../../clients/admin/contract.ts';
-import type { MirrorStatus } from '../../clients/admin/mirror-status.ts';
-import { isTrial } from '../../clients/admin/shared-disks.ts';
-import { withVolumeNames } from '../../clients/admin/volume-names.ts';
-import type { WebhookStatus } from '../../clients/admin/webhook-status.ts';
+import { counted } from '../../base/text/counted.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { describeCheckpointRules } from '../../clients/terminal/describe-checkpoint-rules.ts';
 import { describeFleets } from '../../clients/terminal/describe-fleet.ts';
@@ -27,6 +13,20 @@ import {
   printLine,
   printTable,
 } from '../../clients/terminal/print.ts';
+import { describeTierTrouble } from '../../contracts/admin/cache-tiers.ts';
+import type { ClassStatus } from '../../contracts/admin/class-status.ts';
+import type {
+  CacheTierStatus,
+  JournalStatus,
+  OpenUploads,
+  StoreStatus,
+  VolumeStatus,
+} from '../../contracts/admin/contract.ts';
+import type { MirrorStatus } from '../../contracts/admin/mirror-status.ts';
+import { isTrial } from '../../contracts/admin/shared-disks.ts';
+import { withVolumeNames } from '../../contracts/admin/volume-names.ts';
+import type { WebhookStatus } from '../../contracts/admin/webhook-status.ts';
+import { neededBytes, type ServerMemory } from '../../contracts/storage/memory-needs.ts';
 import { storeFlags } from '../connect-admin.ts';
 import { describePins } from '../edge-pins.ts';
 import { followProgress } from '../progress.ts';

@@ -1,12 +1,12 @@
 /** The `copyset target` commands, and the lines of `status` about foreign targets. */
 import { isAbsolute, resolve } from 'node:path';
 import { systemClock } from '../../base/clock.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { TargetStatus } from '../../clients/admin/target-service.ts';
+import { counted } from '../../base/text/counted.ts';
 import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printTime } from '../../clients/terminal/describe-links.ts';
 import { printBytes, printLine } from '../../clients/terminal/print.ts';
+import type { TargetStatus } from '../../contracts/admin/target-service.ts';
 import { locationOnServer } from '../connect-admin.ts';
 import { parseS3Location, prefixBelow } from '../s3-location.ts';
 import { rateArgument, readRate } from './sites.ts';

@@ -1,19 +1,19 @@
 /** Undoes deletes in a replicated bucket, from a site that keeps the deleted versions. */
 
 import { systemClock } from '../../base/clock.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
+import { counted } from '../../base/text/counted.ts';
+import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { describeUndo } from '../../clients/terminal/describe-undo.ts';
+import { printBytes, printCount, printDuration, printLine } from '../../clients/terminal/print.ts';
 import {
   type DeletedBucket,
   type KeptVersions,
   printSince,
   type UndoneVersion,
   type UndoProgress,
-} from '../../clients/admin/undo-service.ts';
-import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
-import { describeUndo } from '../../clients/terminal/describe-undo.ts';
-import { printBytes, printCount, printDuration, printLine } from '../../clients/terminal/print.ts';
+} from '../../contracts/admin/undo-service.ts';
 import { parseTime } from '../parse-time.ts';
 import { parseS3Location, printS3Location } from '../s3-location.ts';
 

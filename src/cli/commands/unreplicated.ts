@@ -1,10 +1,10 @@
 /** Lists, copies or discards the writes that a rejoin has set aside. */
 
 import { CopysetError } from '../../base/errors.ts';
-import type { UnreplicatedWrite } from '../../clients/admin/unreplicated-service.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { UnreplicatedSums } from '../../clients/terminal/describe-unreplicated.ts';
 import { printBytes, printCount, printLine } from '../../clients/terminal/print.ts';
+import type { UnreplicatedWrite } from '../../contracts/admin/unreplicated-service.ts';
 import { endpointOptionNames } from '../connect-s3.ts';
 import { copySetAside } from '../import/copy-set-aside.ts';
 import { parseS3Location, printS3Location } from '../s3-location.ts';

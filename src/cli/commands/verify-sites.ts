@@ -1,12 +1,12 @@
 /** `copyset site verify`, and its lines in `status`. */
 
-import { counted } from '../../base/counted.ts';
-import type { BucketReplicationStatus } from '../../clients/admin/replication-status.ts';
-import { nameBuckets } from '../../clients/admin/replication-status.ts';
-import { type Difference, describeCounts, type Verification } from '../../clients/admin/verification.ts';
+import { counted } from '../../base/text/counted.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printTime } from '../../clients/terminal/describe-links.ts';
 import { printLine } from '../../clients/terminal/print.ts';
+import type { BucketReplicationStatus } from '../../contracts/admin/replication-status.ts';
+import { nameBuckets } from '../../contracts/admin/replication-status.ts';
+import { type Difference, describeCounts, type Verification } from '../../contracts/admin/verification.ts';
 import { parseBucket } from '../s3-location.ts';
 
 export const siteVerify = defineCommand({

@@ -1,8 +1,8 @@
-import { absoluteLocation } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
-import type { AdminService, VolumeCondition, VolumeStatus } from '../../clients/admin/contract.ts';
 import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import type { AdminService, VolumeCondition, VolumeStatus } from '../../contracts/admin/contract.ts';
+import { absoluteLocation } from '../../contracts/storage/volume-location.ts';
 import { locationOnServer } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
 import { volumeColumns } from './status.ts';

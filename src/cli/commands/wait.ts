@@ -5,9 +5,9 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
+import { counted } from '../../base/text/counted.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printDuration } from '../../clients/terminal/print.ts';

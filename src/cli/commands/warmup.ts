@@ -1,11 +1,11 @@
 import { eachBounded } from '../../base/async/promises.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, fromWire, isCopysetError } from '../../base/errors.ts';
-import type { AdminService } from '../../clients/admin/contract.ts';
 import type { S3Client, S3ListedObject } from '../../clients/s3/client.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, printBytes } from '../../clients/terminal/print.ts';
 import type { Transfer } from '../../clients/transfer/transfer.ts';
+import type { AdminService } from '../../contracts/admin/contract.ts';
 import {
   connectS3,
   type EndpointCall,

@@ -1,8 +1,8 @@
 /** The texts with which `copyset dev` says that it is running, and what to try. */
 
 import { fileURLToPath } from 'node:url';
-import { counted } from '../../base/counted.ts';
 import { sh } from '../../base/shell.ts';
+import { counted } from '../../base/text/counted.ts';
 import { printTable } from '../../clients/terminal/print.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { reachable } from '../connect-s3.ts';

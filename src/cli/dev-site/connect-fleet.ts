@@ -5,7 +5,7 @@ import { deadline, systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
 import { connectAdmin } from '../../clients/admin/client.ts';
-import type { NewEdge } from '../../clients/admin/edge-service.ts';
+import type { NewEdge } from '../../contracts/admin/edge-service.ts';
 import { readDevGrant, saveDevGrant } from '../../store/startup/dev-fleet.ts';
 import { exampleBucket } from './connect-sites.ts';
 

@@ -1,9 +1,9 @@
 /** Derives the options of each node from the options of `copyset dev --nodes`. */
 
 import { placesOf } from '../../base/config/initial-volumes.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { devNodeDirectory, devNodeNames } from '../../clients/admin/dev-site.ts';
+import { devNodeDirectory, devNodeNames } from '../../contracts/admin/dev-site.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { ListenAddress, ServerOptions } from '../../server/running-server.ts';
 
 export type NodeOptions = ServerOptions & { readonly nodeName: string };

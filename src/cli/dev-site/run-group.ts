@@ -6,7 +6,7 @@
 
 import { anySignal } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { devSiteDirectory, devSiteNames } from '../../clients/admin/dev-site.ts';
+import { devSiteDirectory, devSiteNames } from '../../contracts/admin/dev-site.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { openDevGroup, readAddresses, saveAddresses } from '../../store/startup/dev-group.ts';
 import { refuseOtherFileOwner } from '../../store/startup/directory/file-owner.ts';

@@ -2,7 +2,7 @@
 
 import { systemClock } from '../../base/clock.ts';
 import { silentLog } from '../../base/observe/log.ts';
-import type { CacheTierStatus, StoreStatus } from '../../clients/admin/contract.ts';
+import type { CacheTierStatus, StoreStatus } from '../../contracts/admin/contract.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { openCacheTiers } from '../../store/startup/cache-tiers.ts';
 import type { Diagnosis } from './diagnosis.ts';

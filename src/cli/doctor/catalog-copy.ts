@@ -1,7 +1,7 @@
 /** Reminds the operator that the copies of the catalog in storage engines are useless without the root key. */
 
-import { isUrl } from '../../base/config/volume-location.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import type { Diagnosis } from './diagnosis.ts';
 

@@ -5,9 +5,9 @@
 
 import { managedCatalog } from '../../base/config/value.ts';
 import { toCopysetError } from '../../base/errors.ts';
-import { blake3Engine } from '../../base/hash.ts';
-import { libc } from '../../base/libc.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
+import { blake3Engine } from '../../base/hash/hash.ts';
+import { libc } from '../../base/os/libc.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { checkCache } from './cache.ts';
 import { checkArbiter, checkCatalog } from './catalog.ts';

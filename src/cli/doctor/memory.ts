@@ -3,15 +3,15 @@ import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describeMemory, memoryRemedy, printGiB } from '../../api/admin/memory.ts';
 import { managedCatalog } from '../../base/config/value.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
 import {
   etcdMemoryPerFileByte,
   indexBytesPerBlock,
   isOutgrowingMemory,
   neededBytes,
   type ServerMemory,
-} from '../../base/memory-needs.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
+} from '../../contracts/storage/memory-needs.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { availableMemory } from '../../server/memory-shares.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { threadsFor } from '../../server/serve-s3.ts';

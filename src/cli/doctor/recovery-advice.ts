@@ -1,9 +1,9 @@
 /** The decisions of `copyset catalog recover`. This file has no I/O; examine-catalog.ts collects the facts. */
 
 import { sh, withFlags } from '../../base/shell.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { issueCodes } from '../../clients/admin/issue-codes.ts';
-import { movedNodesAdvice } from '../../clients/admin/managed-members.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import { issueCodes } from '../../contracts/admin/issue-codes.ts';
+import { movedNodesAdvice } from '../../contracts/admin/managed-members.ts';
 import type { JournalLoss } from '../../store/startup/catalog/accepted-loss.ts';
 
 /** The state of a catalog. `message` describes it in full sentences. */

@@ -1,5 +1,5 @@
 /** Checks that the root key is not a well-known one that other machines can use. */
-import type { StoreStatus } from '../../clients/admin/contract.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { wellKnownKeyIssue } from '../../server/well-known-key.ts';
 import { keyOfDirectory } from '../../store/startup/directory/root-key.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { issue } from '../../clients/admin/issues.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import { issue } from '../../contracts/admin/issues.ts';
 import { version } from '../../server/version.ts';
 import { checkServer } from './server.ts';
 

@@ -1,9 +1,9 @@
 /** Checks what only a node of a site needs. `status` itself reports nodes that are down or cannot reach each other. */
 
 import { managedCatalog } from '../../base/config/value.ts';
-import { counted } from '../../base/counted.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import type { NodeStatus } from '../../clients/admin/site-status.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import type { NodeStatus } from '../../contracts/admin/site-status.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import type { Diagnosis } from './diagnosis.ts';
 

@@ -2,14 +2,15 @@
  * The commands that delete from a hub. The server does the work, so that no client sees half of a commit. Without
  * a confirmation they only show what they would delete, and return `notMet`, so that scripts notice.
  */
-import { counted } from '../../base/counted.ts';
+
 import { CopysetError } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
-import { findRepository, printName } from '../../clients/hub/format/browse.ts';
-import type { RepositoryName } from '../../clients/hub/format/layout.ts';
-import type { PruneRequest, PruneResult } from '../../clients/hub/format/prune.ts';
+import { counted } from '../../base/text/counted.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, printBytes, printTable } from '../../clients/terminal/print.ts';
+import { findRepository, printName } from '../../contracts/hub/browse.ts';
+import type { RepositoryName } from '../../contracts/hub/layout.ts';
+import type { PruneRequest, PruneResult } from '../../contracts/hub/prune.ts';
 import { connectS3 } from '../connect-s3.ts';
 import { withHint } from '../report-error.ts';
 import { parseBucket } from '../s3-location.ts';

@@ -1,9 +1,9 @@
 /** Derives the settings of Hugging Face clients from the endpoint and the access key that the S3 commands use. */
 
 import { systemClock } from '../../base/clock.ts';
-import { hubEndpoint } from '../../clients/hub/format/layout.ts';
-import { makeToken } from '../../clients/hub/format/tokens.ts';
 import type { CommandContext } from '../../clients/terminal/command.ts';
+import { hubEndpoint } from '../../contracts/hub/layout.ts';
+import { makeToken } from '../../contracts/hub/tokens.ts';
 import { type EndpointCall, endpointOf } from '../connect-s3.ts';
 import { missingKeys } from '../environment-key.ts';
 

@@ -1,7 +1,7 @@
 /** Parses the names of repositories, revisions and files on the command line. */
 import { CopysetError } from '../../base/errors.ts';
-import { parseName } from '../../clients/hub/format/browse.ts';
-import type { RepositoryName } from '../../clients/hub/format/layout.ts';
+import { parseName } from '../../contracts/hub/browse.ts';
+import type { RepositoryName } from '../../contracts/hub/layout.ts';
 
 export type HubLocation = RepositoryName & { readonly revision: string | undefined; readonly path: string };
 

@@ -1,7 +1,15 @@
 /** The output of `copyset hub ls`. */
 import { mapBounded } from '../../base/async/promises.ts';
-import { counted } from '../../base/counted.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import { counted } from '../../base/text/counted.ts';
+import {
+  type Column,
+  type Output,
+  printBytes,
+  printCount,
+  printLine,
+  printTable,
+} from '../../clients/terminal/print.ts';
 import {
   type BucketReader,
   findPlaces,
@@ -13,17 +21,9 @@ import {
   type StoredRepository,
   totalBytes,
   traitsOf,
-} from '../../clients/hub/format/browse.ts';
-import { type Commit, hashOf } from '../../clients/hub/format/documents.ts';
-import type { RepositoryPlace } from '../../clients/hub/format/layout.ts';
-import {
-  type Column,
-  type Output,
-  printBytes,
-  printCount,
-  printLine,
-  printTable,
-} from '../../clients/terminal/print.ts';
+} from '../../contracts/hub/browse.ts';
+import { type Commit, hashOf } from '../../contracts/hub/documents.ts';
+import type { RepositoryPlace } from '../../contracts/hub/layout.ts';
 import { requireRevision } from './stored-hub.ts';
 
 const parallelReads = 8;

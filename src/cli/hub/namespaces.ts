@@ -1,9 +1,9 @@
 /** `copyset hub namespaces` shows and changes which namespaces of a hub are local. It calls the admin API. */
 
 import { cmd } from '../../base/shell.ts';
-import type { HubNamespaces, NamespaceEntry } from '../../clients/hub/format/namespaces.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, printLine, printTable } from '../../clients/terminal/print.ts';
+import type { HubNamespaces, NamespaceEntry } from '../../contracts/hub/namespaces.ts';
 import { parseBucket } from '../s3-location.ts';
 
 const columns: readonly Column<NamespaceEntry>[] = [

@@ -7,18 +7,12 @@ import { systemClock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { MiB } from '../../base/units.ts';
 import { parseRevision } from '../../clients/hub/answers.ts';
-import {
-  type BucketReader,
-  findRepository,
-  presenceOf,
-  printName,
-  readCommit,
-} from '../../clients/hub/format/browse.ts';
-import { hashOf } from '../../clients/hub/format/documents.ts';
-import type { RepositoryName } from '../../clients/hub/format/layout.ts';
 import type { Call, CommandContext, ExitCode } from '../../clients/terminal/command.ts';
 import type { Transfer } from '../../clients/transfer/transfer.ts';
 import { cutParts } from '../../clients/transfer/uploaded-parts.ts';
+import { type BucketReader, findRepository, presenceOf, printName, readCommit } from '../../contracts/hub/browse.ts';
+import { hashOf } from '../../contracts/hub/documents.ts';
+import type { RepositoryName } from '../../contracts/hub/layout.ts';
 import { connectS3 } from '../connect-s3.ts';
 import { withHint } from '../report-error.ts';
 import { nameFilter } from '../transfer/name-filter.ts';

@@ -1,10 +1,10 @@
 /** Reads the repositories of a bucket through the S3 API. */
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { type BucketReader, findRepository, printName, readRevision } from '../../clients/hub/format/browse.ts';
-import { maxDocumentBytes } from '../../clients/hub/format/documents.ts';
-import type { RepositoryName } from '../../clients/hub/format/layout.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
+import { type BucketReader, findRepository, printName, readRevision } from '../../contracts/hub/browse.ts';
+import { maxDocumentBytes } from '../../contracts/hub/documents.ts';
+import type { RepositoryName } from '../../contracts/hub/layout.ts';
 import { withHint } from '../report-error.ts';
 import { parseRevisionName } from './hub-location.ts';
 

@@ -3,8 +3,8 @@
  * is never unprotected. An import never weakens a lock, because someone may have set it in the target on purpose.
  */
 import { systemClock } from '../../base/clock.ts';
-import type { VersionLock } from '../../base/object-lock.ts';
 import type { SourceVersion } from '../../clients/transfer/source.ts';
+import type { VersionLock } from '../../contracts/s3/object-lock.ts';
 import { printS3Location } from '../s3-location.ts';
 import { type Comparison, type ImportJob, versionOption } from './import-job.ts';
 

@@ -5,15 +5,15 @@
 
 import { systemClock } from '../../base/clock.ts';
 import { options as optionTable } from '../../base/config/options.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { copyInOrder } from '../../base/last-files/copy-order.ts';
-import type { UnreplicatedWrite } from '../../clients/admin/unreplicated-service.ts';
+import { counted } from '../../base/text/counted.ts';
 import { type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { printBytes } from '../../clients/terminal/print.ts';
 import { copyVersion } from '../../clients/transfer/copy-version.ts';
 import { originOf, type SourceObject, type SourceVersion } from '../../clients/transfer/source.ts';
 import type { Connection } from '../../clients/transfer/transfer.ts';
+import type { UnreplicatedWrite } from '../../contracts/admin/unreplicated-service.ts';
+import { copyInOrder } from '../../contracts/checkpoints/last-files/copy-order.ts';
 import { connectS3, type EndpointCall } from '../connect-s3.ts';
 import { toCommandError } from '../report-error.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';

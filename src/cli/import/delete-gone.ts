@@ -1,7 +1,7 @@
 /** Finds and deletes the copies of what the source no longer has. */
 import { eachBounded } from '../../base/async/promises.ts';
-import { isLastFile } from '../../base/last-files/names.ts';
 import { type Origin, versionIdIn } from '../../clients/transfer/source.ts';
+import { isLastFile } from '../../contracts/checkpoints/last-files/names.ts';
 import { printS3Location } from '../s3-location.ts';
 import { isInCommitFolder } from '../transfer/commits.ts';
 import { boundsOf, type Comparison, type ImportJob, pathOf, reportFailure } from './import-job.ts';

@@ -2,7 +2,7 @@
  * Collects what an import or export reports besides its progress. Findings are printed as JSON lines, or as totals with
  * a few examples.
  */
-import { counted } from '../../base/counted.ts';
+import { counted } from '../../base/text/counted.ts';
 import type { CommandContext } from '../../clients/terminal/command.ts';
 import { printBytes, printLine } from '../../clients/terminal/print.ts';
 

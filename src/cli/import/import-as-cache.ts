@@ -5,11 +5,11 @@
 import { utf8 } from '../../base/bytes.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import type { BucketStatus } from '../../clients/admin/contract.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { childrenOf, findText, parseXml, type XmlNode } from '../../clients/s3/wire/xml.ts';
 import type { CommandContext, ExitCode } from '../../clients/terminal/command.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
+import type { BucketStatus } from '../../contracts/admin/contract.ts';
 import { connectS3, endpointOf, givenEndpoint, statusAt } from '../connect-s3.ts';
 import { withLock } from '../lock-variables.ts';
 import { withHint } from '../report-error.ts';

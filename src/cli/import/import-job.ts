@@ -1,6 +1,5 @@
 /** What all steps of an import share: its settings, and the comparison of one object with its copy. */
 import { mapBounded } from '../../base/async/promises.ts';
-import type { VersionLock } from '../../base/object-lock.ts';
 import type { S3Path } from '../../clients/s3/client.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
 import type { EncryptedCopies } from '../../clients/transfer/encrypted-copies.ts';
@@ -13,6 +12,7 @@ import {
   withOriginFromTag,
 } from '../../clients/transfer/source.ts';
 import type { TransferContext } from '../../clients/transfer/transfer.ts';
+import type { VersionLock } from '../../contracts/s3/object-lock.ts';
 import { toCommandError } from '../report-error.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 import { endsAll } from '../transfer/run-transfers.ts';

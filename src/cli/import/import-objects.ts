@@ -3,14 +3,14 @@
  * import is therefore resumed simply by running it again.
  */
 
-import { isMark } from '../../base/checkpoints/commit-keys.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
-import { type CopyResult, copyInOrder } from '../../base/last-files/copy-order.ts';
-import { isLastFile } from '../../base/last-files/names.ts';
 import type { S3Condition, S3Tags } from '../../clients/s3/client.ts';
 import { type Copied, copyVersion, type VersionCopy } from '../../clients/transfer/copy-version.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
 import { isSourceChanged, originOf, type SourceVersion } from '../../clients/transfer/source.ts';
+import { isMark } from '../../contracts/checkpoints/commit-keys.ts';
+import { type CopyResult, copyInOrder } from '../../contracts/checkpoints/last-files/copy-order.ts';
+import { isLastFile } from '../../contracts/checkpoints/last-files/names.ts';
 import { withHint } from '../report-error.ts';
 import { printS3Location } from '../s3-location.ts';
 import { keptCheck } from '../transfer/commits.ts';

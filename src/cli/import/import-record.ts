@@ -5,12 +5,12 @@
 import { hash } from 'node:crypto';
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
-import { foldersAround } from '../../base/last-files/names.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
 import { checksumOf } from '../../clients/transfer/checksums.ts';
 import { isDenied, unlessDenied } from '../../clients/transfer/denied.ts';
 import { firstObject } from '../../clients/transfer/first-object.ts';
 import type { Origin } from '../../clients/transfer/source.ts';
+import { foldersAround } from '../../contracts/checkpoints/last-files/names.ts';
 import { prefixBelow, printS3Location } from '../s3-location.ts';
 
 export const recordName = '.copyset/imported';

@@ -3,12 +3,17 @@
  * import copies it again afterwards. With versioning, a delete marker hides the file meanwhile.
  */
 
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { lastFileInTheWay } from '../../base/last-files/copy-order.ts';
-import { foldersAround, isLastFile, lastFilesAround, parentFolder } from '../../base/last-files/names.ts';
-import { getOrCreate } from '../../base/memoize.ts';
 import { isDenied } from '../../clients/transfer/denied.ts';
 import { type ImportSource, originOf, type SourceObject, type SourceVersion } from '../../clients/transfer/source.ts';
+import { lastFileInTheWay } from '../../contracts/checkpoints/last-files/copy-order.ts';
+import {
+  foldersAround,
+  isLastFile,
+  lastFilesAround,
+  parentFolder,
+} from '../../contracts/checkpoints/last-files/names.ts';
 import { printS3Location } from '../s3-location.ts';
 import { deleteOne, findGone } from './delete-gone.ts';
 import { type Comparison, compare, type ImportJob, listAgain, mayOverwrite } from './import-job.ts';

@@ -3,9 +3,9 @@
  * MinIO's cmd/auth-handler.go. What cannot be translated stays as it is, so that the target refuses the whole policy.
  */
 import * as v from 'valibot';
-import type { Action } from '../../store/access/action.ts';
-import { findMisfit } from '../../store/access/applicability.ts';
-import { parseCondition } from '../../store/access/conditions.ts';
+import type { Action } from '../../contracts/policy/action.ts';
+import { findMisfit } from '../../contracts/policy/applicability.ts';
+import { parseCondition } from '../../contracts/policy/conditions.ts';
 import { actionsFor, type Level, levelOf } from '../key-import/minio-actions.ts';
 import { statementSchema, texts } from '../key-import/translate-policy.ts';
 

@@ -1,9 +1,10 @@
 /** Copyset keeps private repositories from anonymous clients, whatever a policy says. Other services do not. */
-import { privateRoots } from '../../clients/hub/format/layout.ts';
+
 import type { S3Path } from '../../clients/s3/client.ts';
 import { firstObject } from '../../clients/transfer/first-object.ts';
 import type { Connection } from '../../clients/transfer/transfer.ts';
 import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts';
+import { privateRoots } from '../../contracts/hub/layout.ts';
 import { refuseIfOpen } from '../../features/targets/destinations/open-policy.ts';
 import { prefixBelow } from '../s3-location.ts';
 

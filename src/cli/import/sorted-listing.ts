@@ -13,7 +13,7 @@ import { pipeline } from 'node:stream/promises';
 import { createGunzip, createGzip } from 'node:zlib';
 import { compareBytes, utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { jsonLine } from '../../base/json-line.ts';
+import { jsonLine } from '../../base/text/json-line.ts';
 import type { SourceObject } from '../../clients/transfer/source.ts';
 
 const compression = { level: 1 };

@@ -2,9 +2,9 @@
  * Which actions MinIO checks for the requests that each of our actions allows. The two often use the same name for
  * different requests. test/cli/move-from-minio.nightly.test.ts compares the result with a real MinIO.
  */
-import { type Action, actions, emptyContext } from '../../store/access/action.ts';
-import { isOnObjects } from '../../store/access/applicability.ts';
-import { matchesPattern } from '../../store/access/conditions.ts';
+import { type Action, actions, emptyContext } from '../../contracts/policy/action.ts';
+import { isOnObjects } from '../../contracts/policy/applicability.ts';
+import { matchesPattern } from '../../contracts/policy/conditions.ts';
 
 /** MinIO lacks these settings or only pretends to have them. They go with the right to the bucket's policy. */
 const readsPolicy = /^s3:Get(.*Acl|Accelerate.*|Bucket(Logging|Ownership.*|PublicAccess.*|RequestPayment|Website))$/;

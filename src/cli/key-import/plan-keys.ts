@@ -1,7 +1,7 @@
 /** Decides which access keys stand for the users and service accounts of MinIO. */
 import { createHash } from 'node:crypto';
-import { accessKeyIdRules, isAccessKeyId, isSecretKey, secretKeyRules } from '../../base/access-key-syntax.ts';
-import type { AccessKeyStatus } from '../../clients/admin/contract.ts';
+import type { AccessKeyStatus } from '../../contracts/admin/contract.ts';
+import { accessKeyIdRules, isAccessKeyId, isSecretKey, secretKeyRules } from '../../contracts/s3/access-key-syntax.ts';
 import type { IamExport, ServiceAccount } from './read-export.ts';
 import { denyAll, type Translation, translatePolicies } from './translate-policy.ts';
 

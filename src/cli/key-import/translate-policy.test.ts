@@ -1,7 +1,7 @@
 /** The cases in which the same policy means something else in MinIO. A nightly test compares with a real one. */
 import { expect, test } from 'vitest';
-import type { RequestContext } from '../../store/access/action.ts';
-import { type AnyAction, effectOf, parseKeyPolicy } from '../../store/access/policy.ts';
+import type { RequestContext } from '../../contracts/policy/action.ts';
+import { type AnyAction, effectOf, parseKeyPolicy } from '../../contracts/policy/policy.ts';
 import { translatePolicies } from './translate-policy.ts';
 
 const allow = (Action: string, pattern: string) => ({ Effect: 'Allow', Action, Resource: `arn:aws:s3:::${pattern}` });

@@ -3,7 +3,7 @@
  * `Allow` is left out, a `Deny` is widened, and the result names the problem.
  */
 import * as v from 'valibot';
-import { parseKeyPolicy } from '../../store/access/policy.ts';
+import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
 import { reasonOf } from '../report-error.ts';
 import { actionsFor, type Level, levelOf } from './minio-actions.ts';
 

@@ -13,8 +13,8 @@
  * The result depends only on the input.
  */
 
-import { getOrCreate } from '../../base/memoize.ts';
-import type { BytesByName, LocatedObject } from '../../clients/admin/locality-service.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
+import type { BytesByName, LocatedObject } from '../../contracts/admin/locality-service.ts';
 
 export type File = Pick<LocatedObject, 'key' | 'bytes' | 'nodes' | 'zones'>;
 

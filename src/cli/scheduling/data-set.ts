@@ -2,7 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { BytesByName, LocalityService, LocatedPage, ServingNode } from '../../clients/admin/locality-service.ts';
+import type { BytesByName, LocalityService, LocatedPage, ServingNode } from '../../contracts/admin/locality-service.ts';
 
 /** `key` names a directory, one object, or the beginning of keys. If it is empty, it names the whole bucket. */
 export type DataSet = { readonly bucket: string; readonly key: string };

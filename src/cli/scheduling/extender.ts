@@ -10,7 +10,7 @@ import { HTTPException } from 'hono/http-exception';
 import * as v from 'valibot';
 import { listen, stopListening, urlOf } from '../../api/admin/http/listener.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { parseJsonWithin } from '../../base/json.ts';
+import { parseJsonWithin } from '../../base/text/json.ts';
 import { KiB } from '../../base/units.ts';
 import { type DataLocation, type DataSet, nodesByMachine } from './data-set.ts';
 import { type CacheParts, LocationCache } from './location-cache.ts';

@@ -5,11 +5,11 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
 import { type Clock, deadline, settlesWithin } from '../../base/clock.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import type { Log } from '../../base/observe/log.ts';
-import type { LocalityService } from '../../clients/admin/locality-service.ts';
+import type { LocalityService } from '../../contracts/admin/locality-service.ts';
 import { type DataLocation, type DataSet, locateDataSet } from './data-set.ts';
 
 export const cacheLimits = {

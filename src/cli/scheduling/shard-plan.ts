@@ -2,7 +2,7 @@
  * The documents of `copyset shards`: the list of workers that it reads, and the plan that it prints and reads again.
  */
 import * as v from 'valibot';
-import type { BytesByName, ServingNode } from '../../clients/admin/locality-service.ts';
+import type { BytesByName, ServingNode } from '../../contracts/admin/locality-service.ts';
 import { assignFiles, type File, type PreviousShard, type Worker } from './assign-files.ts';
 import { nodesByMachine } from './data-set.ts';
 import { validate } from './validate.ts';

@@ -1,11 +1,12 @@
 /** What a copy must know about the commits of training runs, which docs/checkpoints.md explains. */
-import { BoundedMap } from '../../base/bounded-map.ts';
-import { markKey } from '../../base/checkpoints/commit-keys.ts';
-import type { CheckpointPage } from '../../base/checkpoints/contract.ts';
+
 import { deadline, systemClock } from '../../base/clock.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import { foldersAround, isLastFile, parentFolder } from '../../base/last-files/names.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
+import { markKey } from '../../contracts/checkpoints/commit-keys.ts';
+import type { CheckpointPage } from '../../contracts/checkpoints/contract.ts';
+import { foldersAround, isLastFile, parentFolder } from '../../contracts/checkpoints/last-files/names.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 
 /** The target has commits that the source never had, such as a trainer's own directory. So `--delete` spares them. */

@@ -3,7 +3,7 @@ import { mkdtempDisposable, readdir, readFile, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { libc } from '../../base/libc.ts';
+import { libc } from '../../base/os/libc.ts';
 import { downloadFile, type RemoteFile } from './download.ts';
 
 const content = Buffer.from('weights');

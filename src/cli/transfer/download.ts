@@ -11,7 +11,7 @@ import { type FileHandle, open, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import type { Permit } from '../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { libc } from '../../base/libc.ts';
+import { libc } from '../../base/os/libc.ts';
 import type { S3ObjectInfo, S3Path } from '../../clients/s3/client.ts';
 import { fingerprintOf, Verifier } from '../../clients/transfer/checksums.ts';
 import type { Outcome, TransferContext } from '../../clients/transfer/transfer.ts';

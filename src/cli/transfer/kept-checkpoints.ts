@@ -1,15 +1,15 @@
 /** Keeps copies from changing the files of a checkpoint that is marked to be kept in their target. */
 import { readdir, stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
-import { BoundedMap } from '../../base/bounded-map.ts';
-import { isMark, markKey, marksFolder } from '../../base/checkpoints/commit-keys.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { foldersAround } from '../../base/last-files/names.ts';
-import { getOrCreate } from '../../base/memoize.ts';
 import { cmd } from '../../base/shell.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
 import type { Transfer } from '../../clients/transfer/transfer.ts';
+import { isMark, markKey, marksFolder } from '../../contracts/checkpoints/commit-keys.ts';
+import { foldersAround } from '../../contracts/checkpoints/last-files/names.ts';
 import { printS3Location } from '../s3-location.ts';
 import { keptCheckpointOf } from './commits.ts';
 

@@ -2,8 +2,8 @@
 
 import { lstat, stat, utimes } from 'node:fs/promises';
 import { basename, join } from 'node:path';
+import { once } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { once } from '../../base/memoize.ts';
 import type { S3ListedObject, S3ObjectInfo, S3Path, S3VersionOptions } from '../../clients/s3/client.ts';
 import { hasSameContent, isSameChecksum } from '../../clients/transfer/checksums.ts';
 import type { Connection, Protection, Transfer, TransferContext } from '../../clients/transfer/transfer.ts';

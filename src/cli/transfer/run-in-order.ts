@@ -4,16 +4,16 @@
  */
 import { lstat, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { BoundedMap } from '../../base/bounded-map.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
+import { getOrCreate, once } from '../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { type CopyResult, copyInOrder, lastFileInTheWay } from '../../base/last-files/copy-order.ts';
-import { lastFilesAround } from '../../base/last-files/names.ts';
-import { getOrCreate, once } from '../../base/memoize.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
 import { isDenied, unlessDenied } from '../../clients/transfer/denied.ts';
 import { firstObject } from '../../clients/transfer/first-object.ts';
 import type { Protection, Transfer } from '../../clients/transfer/transfer.ts';
 import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts';
+import { type CopyResult, copyInOrder, lastFileInTheWay } from '../../contracts/checkpoints/last-files/copy-order.ts';
+import { lastFilesAround } from '../../contracts/checkpoints/last-files/names.ts';
 import { type Location, prefixBelow, printS3Location } from '../s3-location.ts';
 import { fileAtStake, objectAtStake } from './delete-extra.ts';
 import type { NameFilter } from './name-filter.ts';

@@ -5,11 +5,11 @@ import { readFile, stat, symlink, utimes, writeFile } from 'node:fs/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { CommandSandbox } from '../../../test/support/command-sandbox.ts';
 import { putInParts } from '../../../test/support/put-in-parts.ts';
-import type { ChecksumKind } from '../../base/checksum.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MiB } from '../../base/units.ts';
 import type { S3UploadChecksum } from '../../clients/s3/client.ts';
 import { checksumOf } from '../../clients/transfer/checksums.ts';
+import type { ChecksumKind } from '../../contracts/s3/checksum.ts';
 
 /** An object of this size is downloaded in several ranges. */
 const large = seededRandom(1).bytes(11 * MiB + 3);

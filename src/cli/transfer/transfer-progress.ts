@@ -1,6 +1,6 @@
 /** Shows how much was copied, how fast, and the remaining time. */
 import type { Clock } from '../../base/clock.ts';
-import { counted } from '../../base/counted.ts';
+import { counted } from '../../base/text/counted.ts';
 import { type Output, printBytes, printCount, printDuration } from '../../clients/terminal/print.ts';
 import type { Outcome, Transfer } from '../../clients/transfer/transfer.ts';
 

@@ -4,13 +4,13 @@ import { createInterface } from 'node:readline';
 import { abortedError, anySignal, type CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, fromWire, type WireError } from '../../base/errors.ts';
-import type { AdminService, Nothing } from './contract.ts';
-import { type OperationName, operationNames, operations } from './operations.ts';
+import type { AdminService, Nothing } from '../../contracts/admin/contract.ts';
+import { type OperationName, operationNames, operations } from '../../contracts/admin/operations.ts';
+import { type Line, pathPrefix } from '../../contracts/admin/wire.ts';
 import type { RemoteAdmin } from './remote-admin.ts';
 import { remoteTransport } from './remote-transport.ts';
 import { socketTransport } from './socket-transport.ts';
 import type { Transport } from './transport.ts';
-import { type Line, pathPrefix } from './wire.ts';
 
 /** The operations of the admin API. An input without required fields may be left out, as in `status()`. */
 export type AdminClient = { readonly [Name in keyof AdminService]: WithOptionalInput<AdminService[Name]> };

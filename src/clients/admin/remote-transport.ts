@@ -3,11 +3,11 @@ import type { IncomingMessage } from 'node:http';
 import { hex } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { http } from '../../base/node-http.ts';
+import { http } from '../../base/net/node-http.ts';
 import { systemRandom } from '../../base/random.ts';
+import { isLoopback } from '../../contracts/admin/wire.ts';
 import type { RemoteAdmin } from './remote-admin.ts';
 import type { AdminRequest, Transport } from './transport.ts';
-import { isLoopback } from './wire.ts';
 
 /** The limit for the connection and its handshake. The reply has no limit, because some calls wait for other sites. */
 const connectTimeoutMs = 10_000;
@@ -52,7 +52,7 @@ async function send(url: URL, call: AdminRequest, { credentials, tls }: RemoteAd
 }
 
 async function signedHeaders(url: URL, { method, path, body }: AdminRequest, key: RemoteAdmin['credentials']) {
-  const { signHeaders } = await import('../s3/sigv4/sign.ts');
+  const { signHeaders } = await import('../../contracts/s3/sigv4/sign.ts');
   const payloadHash = process.getBuiltinModule('node:crypto').hash('sha256', body);
   const own = [
     ['host', url.host],

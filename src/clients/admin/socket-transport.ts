@@ -3,11 +3,11 @@ import { existsSync, readFileSync, statSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
-import { http } from '../../base/node-http.ts';
-import { countDevNodes, devNodeDirectory, devNodeNames, firstDevSiteOr } from './dev-site.ts';
-import { socketAddress } from './socket-address.ts';
+import { http } from '../../base/net/node-http.ts';
+import { countDevNodes, devNodeDirectory, devNodeNames, firstDevSiteOr } from '../../contracts/admin/dev-site.ts';
+import { socketAddress } from '../../contracts/admin/socket-address.ts';
+import { socketName } from '../../contracts/admin/wire.ts';
 import type { AdminRequest, Transport } from './transport.ts';
-import { socketName } from './wire.ts';
 
 export function socketTransport(directory: string): Transport {
   return {

@@ -3,8 +3,8 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
-import type { AdminService } from '../admin/contract.ts';
-import type { GroupStatus } from '../admin/group-service.ts';
+import type { AdminService } from '../../contracts/admin/contract.ts';
+import type { GroupStatus } from '../../contracts/admin/group-service.ts';
 import type { Settings } from './balancer.ts';
 import { joinPools, type Pool, poolOf } from './pool.ts';
 

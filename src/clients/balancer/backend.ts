@@ -2,7 +2,7 @@
 import { hostname } from 'node:os';
 import { defaultBalancerWeight } from '../../base/config/balancer-options.ts';
 import { address } from '../../base/config/value.ts';
-import type { Backend } from '../admin/site-status.ts';
+import type { Backend } from '../../contracts/admin/site-status.ts';
 
 export type BackendSettings = {
   /** The host at which load balancers reach the server. It replaces a wildcard in its addresses. */

@@ -14,10 +14,10 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import { readAuthorities } from '../../base/authorities-file.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { type Address, address as addressType } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { readAuthorities } from '../../base/net/authorities-file.ts';
 import type { Balancer, Settings } from './balancer.ts';
 import { describePool, type Pool, type PoolNode } from './pool.ts';
 

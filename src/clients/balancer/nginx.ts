@@ -2,8 +2,8 @@
 import { spawnSync } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { memoize } from '../../base/collections/memoize.ts';
 import { address } from '../../base/config/value.ts';
-import { memoize } from '../../base/memoize.ts';
 import {
   type Balancer,
   checkProxySettings,

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { resolveOptions } from '../../base/config/resolve.ts';
-import type { BalancedNode } from '../admin/node-service.ts';
+import type { BalancedNode } from '../../contracts/admin/node-service.ts';
 import { backendOf } from './backend.ts';
 import { settingNames } from './balancer.ts';
 import { haproxy } from './haproxy.ts';

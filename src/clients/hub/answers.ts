@@ -1,10 +1,10 @@
 /** Reads the JSON answers of a hub. Their paths become keys and file names, so nothing in them is trusted. */
 import * as v from 'valibot';
 import { MiB } from '../../base/units.ts';
+import { printDetails } from '../../contracts/hub/details.ts';
+import type { HubFile } from '../../contracts/hub/documents.ts';
+import { isCommitId, isFilePath, isRepositoryId } from '../../contracts/hub/layout.ts';
 import { refusal, unreachable } from './failure.ts';
-import { printDetails } from './format/details.ts';
-import type { HubFile } from './format/documents.ts';
-import { isCommitId, isFilePath, isRepositoryId } from './format/layout.ts';
 
 /** The description of a revision lists the names of all its files. */
 const maxAnswerBytes = 32 * MiB;
@@ -16,7 +16,7 @@ export type RevisionInfo = {
   readonly isPrivate: boolean;
   readonly isGated: boolean;
   readonly modifiedAtMs: number | undefined;
-  /** The task, the tags and similar fields, as clients/hub/format/details.ts prints them. */
+  /** The task, the tags and similar fields, as contracts/hub/details.ts prints them. */
   readonly details: string;
 };
 

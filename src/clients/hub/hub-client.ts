@@ -11,11 +11,11 @@ import { pauseAfter, type RetryPolicy, retry } from '../../base/async/retry.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
+import { type HubFile, maxDocumentBytes, maxFiles } from '../../contracts/hub/documents.ts';
+import { isCommitId, type RepositoryName, repositoryTypes } from '../../contracts/hub/layout.ts';
+import { matches } from '../../contracts/hub/namespaces.ts';
 import { parseBranches, parseIsTrusted, parseRevision, parseTree, type RevisionInfo, readText } from './answers.ts';
 import { headerOf, isTransient, refusal, type Subject, unreachable } from './failure.ts';
-import { type HubFile, maxDocumentBytes, maxFiles } from './format/documents.ts';
-import { isCommitId, type RepositoryName, repositoryTypes } from './format/layout.ts';
-import { matches } from './format/namespaces.ts';
 import { nextUrl, Requests } from './requests.ts';
 
 export type HubClientOptions = {

@@ -1,7 +1,7 @@
 /** Checks the bytes of a file against the hash that its commit names. */
 import { CopysetError } from '../../base/errors.ts';
-import { startHash } from '../../base/hash.ts';
-import { type HubFile, hashOf } from './format/documents.ts';
+import { startHash } from '../../base/hash/hash.ts';
+import { type HubFile, hashOf } from '../../contracts/hub/documents.ts';
 
 /**
  * Passes on all `chunks` of a file, but holds back the last one until the hash matches. So a consumer never gets the

@@ -17,13 +17,13 @@
  *   `details.s3` is the error code of the endpoint, `details.status` the HTTP status. Messages contain no secrets.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BlockMemory } from '../../base/block-memory.ts';
-import type { CheckpointCalls, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
-import type { ChecksumKind } from '../../base/checksum.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import type { VersionLock } from '../../base/object-lock.ts';
+import type { BlockMemory } from '../../base/memory/block-memory.ts';
 import type { Random } from '../../base/random.ts';
+import type { CheckpointCalls, CheckpointRuleChange } from '../../contracts/checkpoints/contract.ts';
+import type { ChecksumKind } from '../../contracts/s3/checksum.ts';
+import type { VersionLock } from '../../contracts/s3/object-lock.ts';
 
 export type S3Path = { readonly bucket: string; readonly key: string };
 export type S3UploadPath = S3Path & { readonly uploadId: string };

@@ -4,11 +4,11 @@
  * logged, so it must not contain secrets.
  */
 import { unescape as decodePercents } from 'node:querystring';
-import { readAuthorities } from '../../base/authorities-file.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { readAuthorities } from '../../base/net/authorities-file.ts';
 import { systemRandom } from '../../base/random.ts';
-import { readTextFile } from '../../base/text-file.ts';
+import { readTextFile } from '../../base/text/text-file.ts';
 import type { S3Client, S3ClientOptions, S3Credentials } from './client.ts';
 import { openS3Client } from './open-s3-client.ts';
 

@@ -2,7 +2,7 @@
 
 import type { OptionName, Values } from '../../base/config/options.ts';
 import type { Defaults, Origins } from '../../base/config/resolve.ts';
-import type { AdminService } from '../admin/contract.ts';
+import type { AdminService } from '../../contracts/admin/contract.ts';
 import type { S3Credentials } from '../s3/client.ts';
 import type { CommandName } from './headings.ts';
 import type { Output } from './print.ts';

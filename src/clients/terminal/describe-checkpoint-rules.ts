@@ -1,6 +1,6 @@
 /** The lines of `status` about a bucket with checkpoint rules. */
-import { counted } from '../../base/counted.ts';
-import type { CheckpointStatus } from '../admin/checkpoint-status.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { CheckpointStatus } from '../../contracts/admin/checkpoint-status.ts';
 import { printLine } from './print.ts';
 
 /** Only the findings of the kind `crowded` get a line, because the others are among the warnings. */

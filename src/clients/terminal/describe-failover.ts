@@ -3,10 +3,10 @@
  * what is lost and what to type next. A text begins with its conclusion, and the details follow in indented lines.
  */
 
-import { counted } from '../../base/counted.ts';
 import { sh } from '../../base/shell.ts';
-import { type FailoverStep, needsForce } from '../admin/failover-service.ts';
-import type { RejoinReport, TakeOver } from '../admin/replication-status.ts';
+import { counted } from '../../base/text/counted.ts';
+import { type FailoverStep, needsForce } from '../../contracts/admin/failover-service.ts';
+import type { RejoinReport, TakeOver } from '../../contracts/admin/replication-status.ts';
 import { printTime } from './describe-links.ts';
 import { printBytes, printDuration, printLine } from './print.ts';
 

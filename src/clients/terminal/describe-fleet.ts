@@ -1,7 +1,7 @@
 /** The members of a fleet in `status` and `edge ls` at the site. */
-import { counted } from '../../base/counted.ts';
-import type { EdgeStatus } from '../admin/edge-service.ts';
-import { type JudgedMember, judgeMembers, skippedBy } from '../admin/member-conditions.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { EdgeStatus } from '../../contracts/admin/edge-service.ts';
+import { type JudgedMember, judgeMembers, skippedBy } from '../../contracts/admin/member-conditions.ts';
 import { type Column, printBytes, printTable } from './print.ts';
 
 const maxRows = 8;

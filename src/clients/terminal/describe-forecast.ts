@@ -1,8 +1,8 @@
 /** Describes the growth of the data, for the command line and the console. */
 
-import { counted } from '../../base/counted.ts';
+import { counted } from '../../base/text/counted.ts';
 import { dayMs } from '../../base/units.ts';
-import type { StoreStatus } from '../admin/contract.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
 import { printBytes, printDuration } from './print.ts';
 
 /** Returns an empty string if there is no forecast yet. The text names volumes by their ids. */

@@ -1,5 +1,5 @@
 /** The lines about the S3 API that `status` prints for a store and for an edge. */
-import type { FrontStatus } from '../admin/front-status.ts';
+import type { FrontStatus } from '../../contracts/admin/front-status.ts';
 import { printBytes } from './print.ts';
 
 export function describeFront({ lacksSendfile, threads: { serving, wanted }, memory }: FrontStatus): string {

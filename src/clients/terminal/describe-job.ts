@@ -1,8 +1,8 @@
 /** Describes the progress of a job, for the command line and the console. */
 
-import { counted } from '../../base/counted.ts';
-import type { JobProgress } from '../admin/contract.ts';
-import type { MoveEstimate } from '../admin/node-service.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { JobProgress } from '../../contracts/admin/contract.ts';
+import type { MoveEstimate } from '../../contracts/admin/node-service.ts';
 import { printBytes, printCount, printDuration } from './print.ts';
 
 /** Returns a number from 0 to 1. It is 0 while the total is unknown. */

@@ -1,4 +1,4 @@
-import type { TeamLimits } from '../../base/team.ts';
+import type { TeamLimits } from '../../base/teams/team.ts';
 import { printBytes, printCount } from './print.ts';
 
 /** Describes the limits of a team, for the command line and the console. The text is empty if there are none. */

@@ -1,9 +1,9 @@
 /** Describes the links and conflicts between sites, for the command line and the console. */
 
-import { counted } from '../../base/counted.ts';
 import { sh } from '../../base/shell.ts';
-import type { Conflict } from '../admin/conflict-service.ts';
-import type { LinkStatus } from '../admin/replication-status.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { Conflict } from '../../contracts/admin/conflict-service.ts';
+import type { LinkStatus } from '../../contracts/admin/replication-status.ts';
 import { printBytes, printDuration } from './print.ts';
 
 /** These states are in the order from the worst to the best. */

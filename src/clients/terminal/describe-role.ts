@@ -1,4 +1,4 @@
-import type { RoleStatus } from '../admin/role-service.ts';
+import type { RoleStatus } from '../../contracts/admin/role-service.ts';
 
 /** Says who may assume a role, for the command line and the console. */
 export function describeMembers({ groups, subjects, accessKeys }: RoleStatus): string {

@@ -1,7 +1,7 @@
 /** The result of an undo in words, for the command line and the console. */
 
-import { counted } from '../../base/counted.ts';
-import type { UndoProgress } from '../admin/undo-service.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { UndoProgress } from '../../contracts/admin/undo-service.ts';
 import { printBytes } from './print.ts';
 
 export function describeUndo(

@@ -1,7 +1,7 @@
 /** Sums up what has happened to the writes that were set aside. The command and the console share these words. */
 
-import { counted } from '../../base/counted.ts';
-import type { UnreplicatedWrite } from '../admin/unreplicated-service.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { UnreplicatedWrite } from '../../contracts/admin/unreplicated-service.ts';
 import { printBytes } from './print.ts';
 
 type Outcome = UnreplicatedWrite['outcome'];

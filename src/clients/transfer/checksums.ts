@@ -6,9 +6,9 @@
 import { createReadStream } from 'node:fs';
 import { mapBounded } from '../../base/async/promises.ts';
 import { equalBytes } from '../../base/bytes.ts';
-import { type ChecksumKind, compositeChecksum, startChecksum } from '../../base/checksum.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import type { Hasher } from '../../base/hasher.ts';
+import type { Hasher } from '../../base/hash/hasher.ts';
+import { type ChecksumKind, compositeChecksum, startChecksum } from '../../contracts/s3/checksum.ts';
 import type { S3Checksum, S3Client, S3ObjectInfo, S3Path, S3VersionOptions } from '../s3/client.ts';
 import type { ByteRange } from './transfer.ts';
 

@@ -10,15 +10,15 @@
 
 import { createHash, type Hash } from 'node:crypto';
 import { equalBytes } from '../../base/bytes.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import {
   type ChecksumKind,
   combineChecksums,
   compositeChecksum,
   isCombinable,
   startChecksum,
-} from '../../base/checksum.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { VersionLock } from '../../base/object-lock.ts';
+} from '../../contracts/s3/checksum.ts';
+import type { VersionLock } from '../../contracts/s3/object-lock.ts';
 import type { S3Checksum, S3Condition, S3Encryption, S3NewObject, S3Path, S3Tags, S3UploadPath } from '../s3/client.ts';
 import { checksumOf, isMd5, isSameChecksum, type ObjectPart } from './checksums.ts';
 import type { EncryptedCopies } from './encrypted-copies.ts';

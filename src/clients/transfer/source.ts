@@ -5,7 +5,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { sha256 } from '../../base/hash.ts';
+import { sha256 } from '../../base/hash/hash.ts';
 import type { S3Checksum, S3NewObject, S3ObjectInfo, S3Path, S3Tags } from '../s3/client.ts';
 import { isMd5, type ObjectPart } from './checksums.ts';
 import type { ByteRange } from './transfer.ts';

@@ -4,11 +4,12 @@
  * read for each request), `tls=true`, `ca` (a PEM file), and for volumes `replication`, `blocksize` in MiB and
  * `capacity` in GiB.
  */
-import { readAuthorities } from '../../base/authorities-file.ts';
+
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { readAuthorities } from '../../base/net/authorities-file.ts';
 import { systemRandom } from '../../base/random.ts';
-import { readTextFile } from '../../base/text-file.ts';
+import { readTextFile } from '../../base/text/text-file.ts';
 import { openWebHdfs } from './open-webhdfs.ts';
 import type { WebHdfs } from './webhdfs.ts';
 

@@ -1,10 +1,10 @@
 /** The implementation of the WebHDFS client. Its contract is in webhdfs.ts. */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import { give } from '../../base/block-memory.ts';
 import { copyInto, totalBytes } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
-import { newId } from '../../base/ids.ts';
+import { give } from '../../base/memory/block-memory.ts';
 import type { Random } from '../../base/random.ts';
+import { newId } from '../../contracts/storage/ids.ts';
 import { readContentSummary, readDirectoryPage, readFileStatus, readFreeBytes } from './documents.ts';
 import { isTransient } from './failure.ts';
 import { type DataNode, type FailedNodes, type HdfsRequest, Requests } from './requests.ts';

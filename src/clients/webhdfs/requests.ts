@@ -9,11 +9,11 @@ import { pipeline, Readable } from 'node:stream';
 import { anySignal, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { retry } from '../../base/async/retry.ts';
 import { type Permit, Semaphore } from '../../base/async/semaphore.ts';
-import { BodyReader, type BodyRequest } from '../../base/body-reader.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
 import { concatBytes, totalBytes } from '../../base/bytes.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
-import { http } from '../../base/node-http.ts';
+import { BodyReader, type BodyRequest } from '../../base/net/body-reader.ts';
+import { http } from '../../base/net/node-http.ts';
 import { isTransient, responseError, transportError } from './failure.ts';
 import { defaultWebHdfsLimits, type HdfsStreamBody, type WebHdfsLimits, type WebHdfsOptions } from './webhdfs.ts';
 

@@ -19,8 +19,8 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { RetryPolicy } from '../../base/async/retry.ts';
-import type { BlockMemory } from '../../base/block-memory.ts';
 import type { Clock } from '../../base/clock.ts';
+import type { BlockMemory } from '../../base/memory/block-memory.ts';
 import type { Random } from '../../base/random.ts';
 
 export type HdfsEntry = {

@@ -18,12 +18,12 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded, mapBounded } from '../../base/async/promises.ts';
-import { giveAtEnd, moveOut } from '../../base/block-memory.ts';
-import type { BlockName } from '../../base/block-name.ts';
 import { equalBytes, successor } from '../../base/bytes.ts';
 import { afterTurn } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { giveAtEnd, moveOut } from '../../base/memory/block-memory.ts';
 import { MiB } from '../../base/units.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { keyPrefixes, rangeOf } from '../../store/catalog/codec/keys.ts';
 import { beginReads } from '../../store/catalog/confirm-reads.ts';

@@ -1,7 +1,7 @@
 /** Recognizes the records of the buckets that a backup leaves out. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
-import type { BucketId } from '../../base/ids.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import { allVersions, bucketOfVersion } from '../../store/catalog/records/version.ts';
 import { readRecord } from '../../store/catalog/stored.ts';

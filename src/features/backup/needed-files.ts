@@ -1,8 +1,8 @@
 /** Finds the segments and blocks that snapshots need, so that a pruning keeps them. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { type BlockName, decodeBlockName, encodeBlockName } from '../../base/block-name.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { type BlockName, decodeBlockName, encodeBlockName } from '../../contracts/storage/block-name.ts';
 import { allVersions, contentDecoder } from '../../store/catalog/records/version.ts';
 import type { Put } from '../../store/kv/kv.ts';
 import { NeededKeys } from './needed-keys.ts';

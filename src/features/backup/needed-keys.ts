@@ -5,10 +5,10 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { keyNameOf } from '../../base/encryption/key-source.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { getOrCreate } from '../../base/memoize.ts';
-import { describeKeys, isMasterKey } from '../../clients/admin/backup-service.ts';
+import { describeKeys, isMasterKey } from '../../contracts/admin/backup-service.ts';
 import type { EncryptionRecord } from '../../store/catalog/records/encryption.ts';
 import { type VersionRecord, versionCodec } from '../../store/catalog/records/version.ts';
 import type { KeySources } from '../../store/object/context.ts';

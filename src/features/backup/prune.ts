@@ -10,8 +10,8 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { counted } from '../../base/text/counted.ts';
 import { dayMs } from '../../base/units.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { requireRepository } from './identity.ts';

@@ -3,11 +3,11 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
-import type { BlockName } from '../../base/block-name.ts';
 import { successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { BucketId } from '../../base/ids.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { type RecordKind, rangeOf } from '../../store/catalog/codec/keys.ts';
 import { bucketCodec, bucketRange } from '../../store/catalog/records/bucket.ts';
 import { bucketOfVersion, type Content, versionCodec } from '../../store/catalog/records/version.ts';

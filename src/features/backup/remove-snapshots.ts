@@ -3,9 +3,9 @@
  * store's root key does not allow it, and it writes nothing, so it works in a full repository.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { sh } from '../../base/shell.ts';
+import { counted } from '../../base/text/counted.ts';
 import { idOfDocument } from './repository/documents.ts';
 import type { Repository } from './repository.ts';
 import { describeSnapshot, type Snapshot, shortId } from './snapshot.ts';

@@ -8,7 +8,7 @@ import { mapBounded } from '../../base/async/promises.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { sha256 } from '../../base/hash.ts';
+import { sha256 } from '../../base/hash/hash.ts';
 import type { Random } from '../../base/random.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { migrateSnapshot } from '../../store/migrations/backups.ts';

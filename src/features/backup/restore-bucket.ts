@@ -4,11 +4,11 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { codeOfClass } from '../../base/erasure-code.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { type BucketId, newId } from '../../base/ids.ts';
 import { cmd, sh } from '../../base/shell.ts';
-import { nameForRestore } from '../../clients/admin/backup-service.ts';
+import { nameForRestore } from '../../contracts/admin/backup-service.ts';
+import { codeOfClass } from '../../contracts/storage/erasure-code.ts';
+import { type BucketId, newId } from '../../contracts/storage/ids.ts';
 import { addBucket, changeBucket, findBucket, listBuckets } from '../../store/catalog/buckets.ts';
 import { withRulesDisabled } from '../../store/catalog/lifecycle/rules.ts';
 import { findPlaceholder, isPlaceholder, removePlaceholder } from '../../store/catalog/placeholders.ts';

@@ -1,5 +1,5 @@
-import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
 import { type BucketRecord, bucketCodec, bucketRange, classOf } from '../../store/catalog/records/bucket.ts';
 import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
 import { isReplicated, mayLackVersions } from '../../store/catalog/replicated.ts';

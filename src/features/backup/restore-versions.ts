@@ -3,12 +3,12 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import { hasName } from '../../base/block-name.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { BucketId } from '../../base/ids.ts';
-import { heldBackReason, IncompleteFolders } from '../../base/last-files/incomplete-folders.ts';
-import { isLastFile } from '../../base/last-files/names.ts';
 import { KiB, MiB } from '../../base/units.ts';
+import { heldBackReason, IncompleteFolders } from '../../contracts/checkpoints/last-files/incomplete-folders.ts';
+import { isLastFile } from '../../contracts/checkpoints/last-files/names.ts';
+import { hasName } from '../../contracts/storage/block-name.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { adding, planVersions } from '../../store/catalog/plan-versions.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { epochKey } from '../../store/catalog/records/layout-entry.ts';

@@ -5,7 +5,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { dayMs } from '../../base/units.ts';
-import type { BackupService } from '../../clients/admin/backup-service.ts';
+import type { BackupService } from '../../contracts/admin/backup-service.ts';
 import type { AccessKey } from '../../store/access/credentials.ts';
 import { isAnyVolumeNearlyFull } from '../../store/replica/nearly-full.ts';
 import { Keys } from './repository/seal.ts';

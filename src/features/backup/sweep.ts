@@ -13,8 +13,8 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import { Steps } from '../../base/async/steps.ts';
-import type { BlockName } from '../../base/block-name.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
 import { readIntents } from './intents.ts';
 import type { NeededFiles } from './needed-files.ts';
 import type { Pack } from './repository/block-index.ts';

@@ -6,10 +6,10 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { Steps } from '../../base/async/steps.ts';
-import type { BlockName } from '../../base/block-name.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import { getOrCreate } from '../../base/memoize.ts';
 import { MiB } from '../../base/units.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
 import { textField } from '../../store/catalog/codec/fields.ts';
 import { defineRecord, type RecordOf, required } from '../../store/catalog/codec/record.ts';
 import type { JobPosition } from '../../store/catalog/job-positions.ts';

@@ -6,7 +6,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { newId } from '../../base/ids.ts';
+import { newId } from '../../contracts/storage/ids.ts';
 import { maxNodes } from '../../store/catalog/nodes.ts';
 import {
   noteOf,

@@ -3,8 +3,15 @@
  * checksums are held in memory. The commit takes the next number with a conditional create, so each one was checked
  * against its predecessor.
  */
-import type { PooledBuffer } from '../../base/byte-source.ts';
+
 import { utf8 } from '../../base/bytes.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { startHash } from '../../base/hash/hash.ts';
+import { cmd } from '../../base/shell.ts';
+import type { PooledBuffer } from '../../base/streams/byte-source.ts';
+import { counted } from '../../base/text/counted.ts';
+import { KiB } from '../../base/units.ts';
+import { printBytes } from '../../clients/terminal/print.ts';
 import {
   checksumsHeader,
   type Header,
@@ -14,16 +21,15 @@ import {
   printHeader,
   problemOfName,
   trailer,
-} from '../../base/checkpoints/commit-file.ts';
-import { checkpointField, commitKey, maxCommitNumber, parseCommitKey } from '../../base/checkpoints/commit-keys.ts';
-import type { CommitRequest } from '../../base/checkpoints/contract.ts';
-import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
-import { counted } from '../../base/counted.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { startHash } from '../../base/hash.ts';
-import { cmd } from '../../base/shell.ts';
-import { KiB } from '../../base/units.ts';
-import { printBytes } from '../../clients/terminal/print.ts';
+} from '../../contracts/checkpoints/commit-file.ts';
+import {
+  checkpointField,
+  commitKey,
+  maxCommitNumber,
+  parseCommitKey,
+} from '../../contracts/checkpoints/commit-keys.ts';
+import type { CommitRequest } from '../../contracts/checkpoints/contract.ts';
+import { isFolderMarker } from '../../contracts/checkpoints/folder-marker.ts';
 import { planFences } from '../../store/catalog/fences.ts';
 import { findCurrent, stillCurrent } from '../../store/catalog/find-version.ts';
 import { type VersionRecord, versionCodec } from '../../store/catalog/records/version.ts';

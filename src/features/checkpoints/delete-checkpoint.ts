@@ -14,10 +14,10 @@
  */
 import { assert } from '../../base/assert.ts';
 import { eachBounded } from '../../base/async/promises.ts';
-import { commitKey, markKey, maxCommitNumber } from '../../base/checkpoints/commit-keys.ts';
-import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
-import { isLastFile } from '../../base/last-files/names.ts';
 import { MiB } from '../../base/units.ts';
+import { commitKey, markKey, maxCommitNumber } from '../../contracts/checkpoints/commit-keys.ts';
+import { isFolderMarker } from '../../contracts/checkpoints/folder-marker.ts';
+import { isLastFile } from '../../contracts/checkpoints/last-files/names.ts';
 import { findCurrent, stillCurrent } from '../../store/catalog/find-version.ts';
 import { type Expiry, expireUpload, expireVersion, removalsAtOnce } from '../../store/catalog/lifecycle/expire.ts';
 import { partCodec, partsOf } from '../../store/catalog/records/part.ts';

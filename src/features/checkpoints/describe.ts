@@ -1,7 +1,7 @@
 /** Says where checkpoints are durable, and describes them to clients. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { CheckpointInfo } from '../../base/checkpoints/contract.ts';
-import { parentFolder } from '../../base/last-files/names.ts';
+import type { CheckpointInfo } from '../../contracts/checkpoints/contract.ts';
+import { parentFolder } from '../../contracts/checkpoints/last-files/names.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isHome, isReplicated, readLinkReports } from '../../store/catalog/replicated.ts';
 import type { Kv } from '../../store/kv/kv.ts';

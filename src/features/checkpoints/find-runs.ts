@@ -5,9 +5,9 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
 import { compareBytes, utf8 } from '../../base/bytes.ts';
-import { mayMatchBelow, type Pattern } from '../../base/checkpoints/pattern.ts';
 import type { Clock } from '../../base/clock.ts';
-import { memoize } from '../../base/memoize.ts';
+import { memoize } from '../../base/collections/memoize.ts';
+import { mayMatchBelow, type Pattern } from '../../contracts/checkpoints/pattern.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { listedVersionDecoder, versionsIn, versionsOf } from '../../store/catalog/records/version.ts';
 import type { Entry, Kv } from '../../store/kv/kv.ts';

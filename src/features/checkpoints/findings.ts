@@ -1,6 +1,6 @@
 /** Sums up a pass for `status`: where a job could not resume, and why a run has many more than its rule keeps. */
-import { keepReasons } from '../../base/checkpoints/contract.ts';
-import type { BucketId } from '../../base/ids.ts';
+import { keepReasons } from '../../contracts/checkpoints/contract.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import type { Run } from './read-run.ts';
 import type { CheckpointPass, RunFinding } from './records.ts';
 

@@ -3,7 +3,7 @@
  * a pass notes what it sees, in memory and on the monotonic clock, and a new process waits again.
  */
 import { hex, utf8 } from '../../base/bytes.ts';
-import { sha256 } from '../../base/hash.ts';
+import { sha256 } from '../../base/hash/hash.ts';
 
 /** Since when each fact has been seen. */
 export type Sightings = ReadonlyMap<string, number>;

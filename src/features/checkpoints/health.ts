@@ -1,8 +1,8 @@
 /** The part of `status` about checkpoint rules. It reads only the summaries that the passes have stored. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { sh } from '../../base/shell.ts';
-import type { CheckpointStatus } from '../../clients/admin/checkpoint-status.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
+import type { CheckpointStatus } from '../../contracts/admin/checkpoint-status.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { collectRecords } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';

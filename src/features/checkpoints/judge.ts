@@ -6,8 +6,8 @@
  * swallow the error of a save, and commit it anyway.
  */
 import { assert } from '../../base/assert.ts';
-import { defaultGraceMs, type KeepReason } from '../../base/checkpoints/contract.ts';
-import { matchesRun } from '../../base/checkpoints/pattern.ts';
+import { defaultGraceMs, type KeepReason } from '../../contracts/checkpoints/contract.ts';
+import { matchesRun } from '../../contracts/checkpoints/pattern.ts';
 import { patternOf } from '../../store/catalog/checkpoints.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplicated } from '../../store/catalog/replicated.ts';

@@ -1,8 +1,9 @@
 /** Decides from which checkpoint a job resumes. It uses only the commits, and never a name or a date. */
-import type { LatestCheckpoint } from '../../base/checkpoints/contract.ts';
-import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
+
 import { cmd } from '../../base/shell.ts';
 import { printBytes } from '../../clients/terminal/print.ts';
+import type { LatestCheckpoint } from '../../contracts/checkpoints/contract.ts';
+import { isFolderMarker } from '../../contracts/checkpoints/folder-marker.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplica } from '../../store/catalog/replicated.ts';
 import type { Describe } from './describe.ts';

@@ -1,8 +1,9 @@
 /** What the store does for the checkpoints that are marked to be kept, apart from sparing them. */
-import { markKey } from '../../base/checkpoints/commit-keys.ts';
-import { keepTag } from '../../base/checkpoints/contract.ts';
+
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { sh } from '../../base/shell.ts';
+import { markKey } from '../../contracts/checkpoints/commit-keys.ts';
+import { keepTag } from '../../contracts/checkpoints/contract.ts';
 import { findCurrent, stillCurrent } from '../../store/catalog/find-version.ts';
 import { putObject } from '../../store/object/objects.ts';
 import { type Checkpoint, isKept, type RunReader } from './run-reader.ts';

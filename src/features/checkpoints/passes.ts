@@ -7,11 +7,11 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
 import { equalBytes } from '../../base/bytes.ts';
-import { defaultGraceMs } from '../../base/checkpoints/contract.ts';
-import { matchesRun } from '../../base/checkpoints/pattern.ts';
 import { toCopysetError } from '../../base/errors.ts';
-import type { BucketId } from '../../base/ids.ts';
 import { type RoundOptions, runTeamTasks, type TeamTask } from '../../base/jobs/team-tasks.ts';
+import { defaultGraceMs } from '../../contracts/checkpoints/contract.ts';
+import { matchesRun } from '../../contracts/checkpoints/pattern.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { patternOf } from '../../store/catalog/checkpoints.ts';
 import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import { type BucketRecord, bucketCodec, bucketKey, teamOfRules } from '../../store/catalog/records/bucket.ts';

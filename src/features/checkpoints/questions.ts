@@ -1,6 +1,8 @@
 /** Implements the calls of the object API about checkpoints. latest.ts, judge.ts and commit.ts make the decisions. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
 import type {
   CheckpointPage,
   CheckpointProgress,
@@ -8,11 +10,9 @@ import type {
   LatestCheckpoint,
   ListedCheckpoint,
   RunInfo,
-} from '../../base/checkpoints/contract.ts';
-import { matchesRun } from '../../base/checkpoints/pattern.ts';
-import { CopysetError } from '../../base/errors.ts';
-import { parentFolder } from '../../base/last-files/names.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+} from '../../contracts/checkpoints/contract.ts';
+import { parentFolder } from '../../contracts/checkpoints/last-files/names.ts';
+import { matchesRun } from '../../contracts/checkpoints/pattern.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import { changedRules, patternOf } from '../../store/catalog/checkpoints.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';

@@ -1,6 +1,7 @@
 /** Reads and judges a whole run. Listings, previews and the job that deletes all use this result. */
-import type { RunInfo } from '../../base/checkpoints/contract.ts';
+
 import { cmd } from '../../base/shell.ts';
+import type { RunInfo } from '../../contracts/checkpoints/contract.ts';
 import type { Durability } from './describe.ts';
 import { type Judgment, judgeRun, type Retention, retentionOf } from './judge.ts';
 import { findLatest } from './latest.ts';

@@ -1,11 +1,11 @@
 /** What the last pass over a bucket's checkpoints has found. Only `status` reads it; no deletion depends on it. */
-import type { BucketId } from '../../base/ids.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { enumField, idField, listField, recordField, textField, uintField } from '../../store/catalog/codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../../store/catalog/codec/keys.ts';
 import { defineRecord, type RecordOf, required } from '../../store/catalog/codec/record.ts';
 
 const findingFields = {
-  /** clients/admin/checkpoint-status.ts explains the kinds. */
+  /** contracts/admin/checkpoint-status.ts explains the kinds. */
   kind: required(1, enumField(['failed', 'resume', 'stuck', 'crowded'])),
   /** The folder of the run. */
   run: required(2, textField),

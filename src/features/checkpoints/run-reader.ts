@@ -4,8 +4,11 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
 import { compareBytes, hex, utf8 } from '../../base/bytes.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
+import { memoize } from '../../base/collections/memoize.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { sha256, startHash } from '../../base/hash/hash.ts';
 import {
   type CommittedFile,
   type Header,
@@ -13,14 +16,11 @@ import {
   maxLineBytes,
   readFiles,
   readHeader,
-} from '../../base/checkpoints/commit-file.ts';
-import { commitsFolder, markKey, parseCommitKey } from '../../base/checkpoints/commit-keys.ts';
-import { keepTag } from '../../base/checkpoints/contract.ts';
-import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { sha256, startHash } from '../../base/hash.ts';
-import { isLastFile, rankOf } from '../../base/last-files/names.ts';
-import { memoize } from '../../base/memoize.ts';
+} from '../../contracts/checkpoints/commit-file.ts';
+import { commitsFolder, markKey, parseCommitKey } from '../../contracts/checkpoints/commit-keys.ts';
+import { keepTag } from '../../contracts/checkpoints/contract.ts';
+import { isFolderMarker } from '../../contracts/checkpoints/folder-marker.ts';
+import { isLastFile, rankOf } from '../../contracts/checkpoints/last-files/names.ts';
 import { findCurrent } from '../../store/catalog/find-version.ts';
 import { withoutParts } from '../../store/catalog/listing.ts';
 import { protectionOf } from '../../store/catalog/object-lock.ts';

@@ -1,9 +1,9 @@
 /** Finds the files of a run that lie outside all its committed checkpoints. */
 import { successor } from '../../base/bytes.ts';
-import { entryOf, ownFolder, parseCommitKey } from '../../base/checkpoints/commit-keys.ts';
-import type { Uncommitted } from '../../base/checkpoints/contract.ts';
-import { isLatestFile } from '../../base/checkpoints/deepspeed.ts';
-import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
+import { entryOf, ownFolder, parseCommitKey } from '../../contracts/checkpoints/commit-keys.ts';
+import type { Uncommitted } from '../../contracts/checkpoints/contract.ts';
+import { isLatestFile } from '../../contracts/checkpoints/deepspeed.ts';
+import { isFolderMarker } from '../../contracts/checkpoints/folder-marker.ts';
 import { type ListedVersion, listedVersionDecoder, versionsIn } from '../../store/catalog/records/version.ts';
 import { type Checkpoint, type Commit, maxCommits, type RunReader } from './run-reader.ts';
 

@@ -1,5 +1,5 @@
 /** Finds a checksum of a whole file in its record. Unlike an ETag, it is the same however a copy is uploaded. */
-import { type ChecksumValue, checksumBytes, combineChecksums, isCombinable } from '../../base/checksum.ts';
+import { type ChecksumValue, checksumBytes, combineChecksums, isCombinable } from '../../contracts/s3/checksum.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import type { RunReader } from './run-reader.ts';
 

@@ -1,10 +1,10 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { nameBlock } from '../../base/block-name.ts';
 import { systemClock as clock } from '../../base/clock.ts';
-import type { BucketId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MiB } from '../../base/units.ts';
+import { nameBlock } from '../../contracts/storage/block-name.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { versionCodec, versionKey } from '../../store/catalog/records/version.ts';
 import { MemoryKv } from '../../store/kv/memory/memory-kv.ts';
 import { BaseFinder } from '../sites/blocks/bases/base-finder.ts';

@@ -1,13 +1,13 @@
 /** Finds bases among the blocks that the edge or its fleet has cached. base-finder.ts of the sites has the steps. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { moveOut } from '../../base/block-memory.ts';
-import { type BlockName, hasName } from '../../base/block-name.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
-import type { ByteRange } from '../../base/byte-range.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import type { BucketId } from '../../base/ids.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { moveOut } from '../../base/memory/block-memory.ts';
+import { type BlockName, hasName } from '../../contracts/storage/block-name.ts';
+import type { ByteRange } from '../../contracts/storage/byte-range.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { bucketOfVersion, type VersionName, type VersionRecord } from '../../store/catalog/records/version.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { type ManifestNodes, walkContent } from '../../store/object/content/manifest.ts';

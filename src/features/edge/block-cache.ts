@@ -7,21 +7,21 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachInSteps, Steps } from '../../base/async/steps.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { type BlockMemory, give, holdDuring } from '../../base/block-memory.ts';
-import { type BlockName, parseBlockName } from '../../base/block-name.ts';
-import type { ByteRange } from '../../base/byte-range.ts';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { type BlockMemory, give, holdDuring } from '../../base/memory/block-memory.ts';
 import type { Log } from '../../base/observe/log.ts';
-import type { FilePiece, PieceOptions } from '../../base/piece.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import { type BlockName, parseBlockName } from '../../contracts/storage/block-name.ts';
+import type { ByteRange } from '../../contracts/storage/byte-range.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Disk, DiskFile } from '../../store/disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../store/disk/whole-file.ts';
 import type { FileRangeOptions } from '../../store/replica/block-store.ts';
 import { describeCopy, placeMarker, type VerifiedPlaces } from '../../store/replica/cached-copies.ts';
+import type { FilePiece, PieceOptions } from '../../store/replica/piece.ts';
 import { OpenSegments } from '../../store/volume/file/open-segments.ts';
 import {
   type BlockSource,

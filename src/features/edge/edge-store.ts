@@ -5,7 +5,7 @@
  * answers with a read plan, the download takes the same steps.
  */
 
-import { BoundedMap } from '../../base/bounded-map.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
 import type { ObjectContext } from '../../store/object/context.ts';

@@ -3,7 +3,7 @@
  * for all members, and copies of other blocks only for its own readers. Copies therefore go first while they take more
  * than their share. Within each kind, the block that was used least recently goes first. A single edge has no copies.
  */
-import type { BlockName } from '../../base/block-name.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
 
 /** The part of a full cache that copies keep, not counting pinned blocks. */
 export const shareOfCopies = 1 / 4;

@@ -1,13 +1,13 @@
 /** Fetches the blocks that the edge lacks, each once for all who wait for it, and verifies them by their names. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
-import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
-import { moveOut } from '../../base/block-memory.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { BucketId } from '../../base/ids.ts';
+import { moveOut } from '../../base/memory/block-memory.ts';
 import { becauseOf } from '../../base/obstacles.ts';
+import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
 import { KiB, MiB } from '../../base/units.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { type ManifestNodes, walkContent } from '../../store/object/content/manifest.ts';
 import type { BlockLocation } from '../../store/replica/block-store.ts';

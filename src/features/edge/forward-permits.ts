@@ -10,11 +10,11 @@
  * 3. If the team has none left, the site defers the read. It waits here, without a connection, and is sent again.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { shareOf, teamsAmong } from '../../base/async/fair-shares.ts';
 import type { Permit } from '../../base/async/semaphore.ts';
-import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { shareOf, teamsAmong } from '../../base/teams/fair-shares.ts';
+import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
 import { type Forward, isRepeatable } from '../../store/object/forwarded-request.ts';
 
 /** A node accepts 64 connections for each member, which needs 13 for other calls. */

@@ -2,8 +2,8 @@
 
 import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 import type { Metrics, Sample } from '../../base/observe/metrics/metrics.ts';
-import { type EdgeStatus, memberStates, type StatusAtEdge } from '../../clients/admin/edge-service.ts';
-import { judgeMembers, memberConditions } from '../../clients/admin/member-conditions.ts';
+import { type EdgeStatus, memberStates, type StatusAtEdge } from '../../contracts/admin/edge-service.ts';
+import { judgeMembers, memberConditions } from '../../contracts/admin/member-conditions.ts';
 
 type Facts = Omit<EdgeStatus, 'buckets' | 'pins' | 'state'>;
 type Gauge = (name: string, help: string, read: (edges: readonly Facts[]) => readonly Sample[]) => void;

@@ -2,9 +2,9 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachInSteps } from '../../base/async/steps.ts';
-import type { BlockName } from '../../base/block-name.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
 import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import { type VersionRecord, versionsIn } from '../../store/catalog/records/version.ts';
 import { type KeyRange, readRecord } from '../../store/catalog/stored.ts';

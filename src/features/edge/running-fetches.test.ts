@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { nameBlock } from '../../base/block-name.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { nameBlock } from '../../contracts/storage/block-name.ts';
 import { RunningFetches } from './running-fetches.ts';
 
 test('callers who describe a block wrongly fail nobody else, and the others still share one fetch', async () => {

@@ -1,9 +1,9 @@
 /** Lets all who want the same block wait for one fetch. */
 import { type CallOptions, LinkedAbort, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
-import { currentTeam } from '../../base/async/current-team.ts';
-import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
-import type { BlockName } from '../../base/block-name.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import { currentTeam } from '../../base/teams/current-team.ts';
+import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
 import type { WantedBlock } from '../sites/protocol/messages.ts';
 
 type Block = Pick<WantedBlock, 'name' | 'bytes' | 'of'>;

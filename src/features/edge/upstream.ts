@@ -2,9 +2,9 @@
 import { type CallOptions, LinkedAbort, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { compareBytes, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
+import { memoize } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { sha256 } from '../../base/hash.ts';
-import { memoize } from '../../base/memoize.ts';
+import { sha256 } from '../../base/hash/hash.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { connectToPeers, type PeerClient, type PeerClientOptions } from '../sites/group/wire/connect.ts';
 import type { Peers } from '../sites/peers.ts';

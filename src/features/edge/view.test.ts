@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { hex } from '../../base/bytes.ts';
 import { systemClock as clock, settlesWithin, steadyClock } from '../../base/clock.ts';
-import type { BucketId } from '../../base/ids.ts';
 import { JobRunner } from '../../base/jobs/runner.ts';
 import { createLog } from '../../base/observe/log.ts';
 import { systemRandom as random } from '../../base/random.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { versionCodec, versionKey, versionsIn } from '../../store/catalog/records/version.ts';
 import { commitEach } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';

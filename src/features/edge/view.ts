@@ -12,11 +12,11 @@
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { compareBytes, equalBytes, hex, successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { type CopysetError, toCopysetError } from '../../base/errors.ts';
-import type { BucketId } from '../../base/ids.ts';
 import type { BackgroundJob, JobRunner, RoundControl } from '../../base/jobs/runner.ts';
-import { getOrCreate } from '../../base/memoize.ts';
 import { MiB } from '../../base/units.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import {
   bytesField,
   flagField,

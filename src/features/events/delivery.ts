@@ -11,12 +11,12 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
-import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import { hex, successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
-import { sha256 } from '../../base/hash.ts';
+import { sha256 } from '../../base/hash/hash.ts';
 import type { RoundControl } from '../../base/jobs/runner.ts';
 import { runTeamTasks } from '../../base/jobs/team-tasks.ts';
+import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
 import { eventCodec, eventsFor, eventsOfTeam } from '../../store/catalog/records/event.ts';
 import { namesIn } from '../../store/catalog/stored.ts';
 import type { Entry, Kv } from '../../store/kv/kv.ts';

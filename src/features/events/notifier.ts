@@ -2,12 +2,12 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
-import { counted } from '../../base/counted.ts';
 import type { JobRules, JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
+import { counted } from '../../base/text/counted.ts';
 import { hourMs, MiB } from '../../base/units.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
-import type { WebhookStatus } from '../../clients/admin/webhook-status.ts';
+import { type Issue, issue } from '../../contracts/admin/issues.ts';
+import type { WebhookStatus } from '../../contracts/admin/webhook-status.ts';
 import { eventQueueCodec, eventQueueKey } from '../../store/catalog/records/event.ts';
 import { readRecord } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';

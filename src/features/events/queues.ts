@@ -5,9 +5,9 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { runForTeam } from '../../base/async/current-team.ts';
 import { allDone } from '../../base/async/promises.ts';
 import { compareBytes, equalBytes, successor } from '../../base/bytes.ts';
+import { runForTeam } from '../../base/teams/current-team.ts';
 import { dayMs } from '../../base/units.ts';
 import {
   allEventQueues,

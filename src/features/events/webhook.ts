@@ -4,7 +4,7 @@ import type { Pool } from 'undici';
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { asBuffer, utf8 } from '../../base/bytes.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
-import { hmacSha256 } from '../../base/hash.ts';
+import { hmacSha256 } from '../../base/hash/hash.ts';
 
 export type WebhookSettings = { readonly name: string; readonly url: string; readonly secret: Uint8Array };
 

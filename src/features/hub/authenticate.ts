@@ -1,10 +1,10 @@
-/** Finds out who has sent a request. clients/hub/format/tokens.ts describes the tokens. */
+/** Finds out who has sent a request. contracts/hub/tokens.ts describes the tokens. */
 
 import type { HeaderFields } from '../../api/s3/request.ts';
-import { isWellFormedKeyId } from '../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { isGenuine, makeToken, payloadOf, type TokenPayload, tokenPrefix } from '../../clients/hub/format/tokens.ts';
+import { isGenuine, makeToken, payloadOf, type TokenPayload, tokenPrefix } from '../../contracts/hub/tokens.ts';
+import { isWellFormedKeyId } from '../../contracts/s3/access-key-syntax.ts';
 import { type Credential, hasEnded } from '../../store/access/credentials.ts';
 import type { CredentialFinder } from '../../store/access/temporary-credentials.ts';
 import { hubError } from './errors.ts';

@@ -5,7 +5,7 @@
  */
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { KiB } from '../../base/units.ts';
-import { maxDocumentBytes, maxRepositoryBytes } from '../../clients/hub/format/documents.ts';
+import { maxDocumentBytes, maxRepositoryBytes } from '../../contracts/hub/documents.ts';
 import type { ObjectInfo } from '../../store/object/store.ts';
 
 /** The size of the documents in the cache. It has room for the largest commit and its repository. */

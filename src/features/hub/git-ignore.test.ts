@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import ignore from 'ignore';
 import { expect, test } from 'vitest';
-import { computeAtOnce } from '../../base/computation.ts';
-import { StepBudget } from '../../store/access/step-budget.ts';
+import { computeAtOnce } from '../../base/async/computation.ts';
+import { StepBudget } from '../../contracts/policy/step-budget.ts';
 import { ignoredPaths } from './git-ignore.ts';
 
 const ignored = (rules: string, paths: readonly string[]) => [

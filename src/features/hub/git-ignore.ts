@@ -3,11 +3,11 @@
  * turn the rules into regular expressions, whose work cannot be counted, and some of which would run for years.
  */
 
-import { type Computation, mapping } from '../../base/computation.ts';
+import { type Computation, mapping } from '../../base/async/computation.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import { getOrCreate } from '../../base/memoize.ts';
 import { KiB } from '../../base/units.ts';
-import type { StepBudget } from '../../store/access/step-budget.ts';
+import type { StepBudget } from '../../contracts/policy/step-budget.ts';
 import { hubError } from './errors.ts';
 
 const maxRulesLength = 128 * KiB;

@@ -1,14 +1,13 @@
 /** Reads and writes the documents of repositories. Nothing here checks permissions. */
 
-import type { Requester } from '../../base/async/fair-shares.ts';
+import type { Computation } from '../../base/async/computation.ts';
 import type { BodyMemory } from '../../base/async/memory-budget.ts';
 import { computeInSteps, encodeInSteps, Steps } from '../../base/async/steps.ts';
-import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { asBuffer, copyOf } from '../../base/bytes.ts';
-import type { Computation } from '../../base/computation.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { objectPieces } from '../../base/json.ts';
-import type { WriteOrigin } from '../../base/notifications.ts';
+import { type PooledBuffer, unpooled } from '../../base/streams/byte-source.ts';
+import type { Requester } from '../../base/teams/fair-shares.ts';
+import { objectPieces } from '../../base/text/json.ts';
 import { KiB } from '../../base/units.ts';
 import {
   type Commit,
@@ -18,8 +17,9 @@ import {
   parsingCommit,
   parsingRepository,
   type RepositoryDocument,
-} from '../../clients/hub/format/documents.ts';
-import { commitKey, type RepositoryPlace, repositoryKey } from '../../clients/hub/format/layout.ts';
+} from '../../contracts/hub/documents.ts';
+import { commitKey, type RepositoryPlace, repositoryKey } from '../../contracts/hub/layout.ts';
+import type { WriteOrigin } from '../../contracts/s3/notifications.ts';
 import type { Body, ObjectInfo, ObjectStore, WriteCondition } from '../../store/object/store.ts';
 import { type DocumentCache, parsedOrDamaged } from './document-cache.ts';
 import { hubError } from './errors.ts';

@@ -4,12 +4,12 @@
  */
 import { mapBounded } from '../../base/async/promises.ts';
 import { mapInSteps, Steps } from '../../base/async/steps.ts';
-import { type ByteSink, type ByteSource, byteSourceOf } from '../../base/byte-source.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { type CopysetError, throwIfBug } from '../../base/errors.ts';
-import { startHash } from '../../base/hash.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { startHash } from '../../base/hash/hash.ts';
+import { type ByteSink, type ByteSource, byteSourceOf } from '../../base/streams/byte-source.ts';
 import { MiB } from '../../base/units.ts';
-import { hashMetadata, incomingPrefix, type RepositoryPlace, revisionPrefix } from '../../clients/hub/format/layout.ts';
+import { hashMetadata, incomingPrefix, type RepositoryPlace, revisionPrefix } from '../../contracts/hub/layout.ts';
 import type { Body, CompletedPart, ObjectHeaders } from '../../store/object/store.ts';
 import { hubError } from './errors.ts';
 import { type HubBucket, orMissing, type Repository } from './hub-bucket.ts';

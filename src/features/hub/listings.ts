@@ -1,5 +1,5 @@
 /** Reads the listings of the store page by page. */
-import { commitsPrefix, isCommitId, type RepositoryPlace } from '../../clients/hub/format/layout.ts';
+import { commitsPrefix, isCommitId, type RepositoryPlace } from '../../contracts/hub/layout.ts';
 import type {
   ListedObject,
   ListPage,

@@ -1,12 +1,7 @@
 /** Finds the repository and the revision that a request names, and checks that its sender may read them. */
 import type { CopysetError } from '../../base/errors.ts';
-import { type Commit, type HubFile, resolveRevision } from '../../clients/hub/format/documents.ts';
-import {
-  isRepositoryId,
-  type RepositoryName,
-  type RepositoryType,
-  repositoryKey,
-} from '../../clients/hub/format/layout.ts';
+import { type Commit, type HubFile, resolveRevision } from '../../contracts/hub/documents.ts';
+import { isRepositoryId, type RepositoryName, type RepositoryType, repositoryKey } from '../../contracts/hub/layout.ts';
 import { tokenAdvice } from './authenticate.ts';
 import { firstFrom } from './changes/tree.ts';
 import { hubError } from './errors.ts';

@@ -1,5 +1,5 @@
 /**
- * Keeps the bucket's list of namespaces (clients/hub/format/namespaces.ts) in step with its repositories. A namespace
+ * Keeps the bucket's list of namespaces (contracts/hub/namespaces.ts) in step with its repositories. A namespace
  * enters the list before its first repository is created. Repositories that were copied in over S3 have no entry, so
  * the bucket is searched whenever the list does not know a namespace.
  */
@@ -7,8 +7,8 @@
 import { Steps } from '../../base/async/steps.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { sh } from '../../base/shell.ts';
-import { repositoryRoots } from '../../clients/hub/format/browse.ts';
-import { isRepositoryId, type RepositoryName, type RepositoryType } from '../../clients/hub/format/layout.ts';
+import { repositoryRoots } from '../../contracts/hub/browse.ts';
+import { isRepositoryId, type RepositoryName, type RepositoryType } from '../../contracts/hub/layout.ts';
 import {
   foundByServer,
   type HubNamespaces,
@@ -16,7 +16,7 @@ import {
   namespaceOf,
   noNamespaces,
   stateOf,
-} from '../../clients/hub/format/namespaces.ts';
+} from '../../contracts/hub/namespaces.ts';
 import { hubError } from './errors.ts';
 import { type HubBucket, type Repository, unlessDamaged } from './hub-bucket.ts';
 import { foldersBelow } from './listings.ts';

@@ -1,6 +1,6 @@
 /** Divides long lists into pages. */
 import type { Reply } from '../../api/s3/operation.ts';
-import { arrayPieces } from '../../base/json.ts';
+import { arrayPieces } from '../../base/text/json.ts';
 import { longJsonReply } from './replies.ts';
 import type { HubCall } from './route.ts';
 

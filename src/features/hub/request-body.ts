@@ -1,7 +1,7 @@
 /** Reads the small bodies of the Hub API, which are JSON or forms. */
 import * as v from 'valibot';
 import { computeInSteps, mapInSteps } from '../../base/async/steps.ts';
-import { parsingJson } from '../../base/json.ts';
+import { parsingJson } from '../../base/text/json.ts';
 import { hubError } from './errors.ts';
 import type { HubCall } from './route.ts';
 

@@ -2,7 +2,7 @@
 
 import { Steps } from '../../base/async/steps.ts';
 import { asBuffer, copyOf } from '../../base/bytes.ts';
-import { maxFiles } from '../../clients/hub/format/documents.ts';
+import { maxFiles } from '../../contracts/hub/documents.ts';
 import type { BodySource } from '../../store/object/store.ts';
 import { hubError } from './errors.ts';
 import type { HubCall } from './route.ts';

@@ -1,9 +1,9 @@
 /** Keeps the connection of a slow request busy, because proxies close one that is silent for a minute. */
 
 import type { Reply } from '../../api/s3/operation.ts';
-import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { settlesWithin } from '../../base/clock.ts';
+import { type PooledBuffer, unpooled } from '../../base/streams/byte-source.ts';
 import { jsonReply } from './replies.ts';
 import type { HubCall } from './route.ts';
 

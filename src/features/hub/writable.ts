@@ -1,5 +1,5 @@
 /** What all routes that upload to a repository have in common. */
-import { type RepositoryName, repositoryKey } from '../../clients/hub/format/layout.ts';
+import { type RepositoryName, repositoryKey } from '../../contracts/hub/layout.ts';
 import { refuseMirror } from './changes/repository.ts';
 import { hubError } from './errors.ts';
 import type { Repository } from './hub-bucket.ts';

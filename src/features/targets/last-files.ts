@@ -5,7 +5,7 @@
  */
 import { eachBounded } from '../../base/async/promises.ts';
 import { Steps } from '../../base/async/steps.ts';
-import { isLastFile, parentFolder, rankOf } from '../../base/last-files/names.ts';
+import { isLastFile, parentFolder, rankOf } from '../../contracts/checkpoints/last-files/names.ts';
 import { findCurrent } from '../../store/catalog/find-version.ts';
 import { listKeys } from '../../store/catalog/listing.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';

@@ -2,7 +2,7 @@
 
 import { inSeconds, type StatusGauge } from '../../api/admin/status-gauge.ts';
 import type { Clock } from '../../base/clock.ts';
-import { type TargetStatus, targetLagMs } from '../../clients/admin/target-service.ts';
+import { type TargetStatus, targetLagMs } from '../../contracts/admin/target-service.ts';
 
 export function defineTargets(gauge: StatusGauge, clock: Clock): void {
   const each = (name: string, help: string, read: (target: TargetStatus) => number | undefined) =>

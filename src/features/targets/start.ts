@@ -3,7 +3,7 @@
 import type { Feature, Host } from '../../api/admin/feature.ts';
 import { systemClock } from '../../base/clock.ts';
 import { systemRandom } from '../../base/random.ts';
-import type { TargetService } from '../../clients/admin/target-service.ts';
+import type { TargetService } from '../../contracts/admin/target-service.ts';
 import type { TargetChecks } from '../../store/catalog/records/target.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
 import type { TargetParts } from './parts.ts';

@@ -1,7 +1,7 @@
 /** Describes targets from their records in the catalog, so all nodes give the same answer. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { TargetStatus } from '../../clients/admin/target-service.ts';
+import type { TargetStatus } from '../../contracts/admin/target-service.ts';
 import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import {
   retriesAt,

@@ -9,7 +9,7 @@ import { utf8 } from '../../base/bytes.ts';
 import { type Defaults, resolveOptions } from '../../base/config/resolve.ts';
 import { serverOptionNames } from '../../base/config/server-values.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { SnapshotChoice } from '../../clients/admin/backup-service.ts';
+import type { SnapshotChoice } from '../../contracts/admin/backup-service.ts';
 import { type Location, readRepository } from '../../features/backup/service/repositories.ts';
 import { hasData } from '../../features/backup/service/restore-store.ts';
 import { chooseSnapshot } from '../../features/backup/service/snapshots.ts';

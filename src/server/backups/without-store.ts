@@ -3,7 +3,7 @@
 import { systemClock } from '../../base/clock.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
 import { dayMs } from '../../base/units.ts';
-import type { BackupProgress, SnapshotChoice, SnapshotList } from '../../clients/admin/backup-service.ts';
+import type { BackupProgress, SnapshotChoice, SnapshotList } from '../../contracts/admin/backup-service.ts';
 import {
   listSavedBuckets,
   listSavedObjects,

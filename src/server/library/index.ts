@@ -3,13 +3,13 @@
 
 export { CopysetError, type ErrorCode } from '../../base/errors.ts';
 export { type AdminClient, connectAdmin } from '../../clients/admin/client.ts';
+export type { RemoteAdmin } from '../../clients/admin/remote-admin.ts';
 export type {
   AccessKeyStatus,
   BucketStatus,
   JobProgress,
   StoreStatus,
   VolumeStatus,
-} from '../../clients/admin/contract.ts';
-export type { RemoteAdmin } from '../../clients/admin/remote-admin.ts';
+} from '../../contracts/admin/contract.ts';
 export type { StoreSettings } from './settings.ts';
 export { type Server, type StartOptions, startServer } from './start-server.ts';

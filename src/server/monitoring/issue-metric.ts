@@ -2,9 +2,9 @@
 
 import type { BareIssue } from '../../api/admin/own-status.ts';
 import type { Metrics, Sample } from '../../base/observe/metrics/metrics.ts';
-import { effectsAmong } from '../../clients/admin/causes.ts';
-import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { issueCodes, type SubjectLabel } from '../../clients/admin/issue-codes.ts';
+import { effectsAmong } from '../../contracts/admin/causes.ts';
+import type { StoreStatus } from '../../contracts/admin/contract.ts';
+import { issueCodes, type SubjectLabel } from '../../contracts/admin/issue-codes.ts';
 
 /** An issue is `isExplained` if it needs no alert of its own. */
 export type ExportedIssue = BareIssue & { readonly isExplained?: boolean };

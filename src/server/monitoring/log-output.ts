@@ -10,11 +10,11 @@
 import { writeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import type { Writable } from 'node:stream';
-import { serverTeam } from '../../base/async/current-team.ts';
 import { afterTurn, type Clock, systemClock } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { type AuditEntry, type AuditLog, type AuditRoom, auditLine } from '../../base/observe/audit.ts';
 import { AuditGate } from '../../base/observe/audit-gate.ts';
+import { serverTeam } from '../../base/teams/current-team.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { NoteSums } from './note-sums.ts';
 

@@ -2,7 +2,7 @@
  * Sums up floods of refusals. A *sender* is a verified team, or else an address. Each sender gets some lines in full,
  * and the rest is counted. A sender that varies its requests makes only its own sums coarser.
  */
-import { getOrCreate } from '../../base/memoize.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { type AuditEntry, boundedEntry } from '../../base/observe/audit.ts';
 
 /** These two limits apply from one `beginPeriod` to the next. */

@@ -4,7 +4,7 @@
  */
 import { readdir, readFile } from 'node:fs/promises';
 import type { RequestRecord } from '../../api/s3/http/request-record.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { latencyBounds, type Metrics } from '../../base/observe/metrics/metrics.ts';
 
 /** The operations that count as object reads and writes in the planner's metric. Uploads of parts do not count. */

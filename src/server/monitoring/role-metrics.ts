@@ -1,7 +1,7 @@
 /** Counts the attempts to assume roles, through STS and through the single sign-on of the console. */
 
 import type { RequestRecord } from '../../api/s3/http/request-record.ts';
-import { memoize } from '../../base/memoize.ts';
+import { memoize } from '../../base/collections/memoize.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 
 type Way = 'key' | 'web_identity' | 'console';

@@ -12,8 +12,8 @@ import {
   urlOf,
 } from '../../api/admin/http/listener.ts';
 import { throwIfBug, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 
 export type ObservabilityOptions = {

@@ -7,7 +7,7 @@ import type { ServiceParts } from '../../api/admin/service-parts.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
-import { issue } from '../../clients/admin/issues.ts';
+import { issue } from '../../contracts/admin/issues.ts';
 import { statusMetrics } from './status-metrics.ts';
 
 const aboutSite = () => Promise.reject(new Error('only a few nodes may read the state of the site'));

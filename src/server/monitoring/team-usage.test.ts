@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { SimTime } from '../../../test/support/sim-clock.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
-import { busiestTeams } from '../../clients/admin/teams.ts';
+import { busiestTeams } from '../../contracts/admin/teams.ts';
 import { TeamMeter } from './team-usage.ts';
 
 const request = { team: 'user:lab', code: undefined, sentBytes: 10, receivedBytes: 1 };

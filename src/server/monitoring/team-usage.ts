@@ -1,11 +1,11 @@
 /** Counts the requests of each team, for the metrics and for `status`. A request is counted when it ends. */
 import type { RequestRecord } from '../../api/s3/http/request-record.ts';
-import { isTenant } from '../../base/async/thread-time.ts';
 import type { Clock } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import type { Counter, Metrics } from '../../base/observe/metrics/metrics.ts';
-import { anonymousTeam } from '../../base/team.ts';
-import { sumByTeam, type TeamUsage } from '../../clients/admin/teams.ts';
+import { anonymousTeam } from '../../base/teams/team.ts';
+import { isTenant } from '../../base/teams/thread-time.ts';
+import { sumByTeam, type TeamUsage } from '../../contracts/admin/teams.ts';
 
 /** Further teams are counted as `other`, which bounds the number of series. Anonymous requests take no name away. */
 const maxNamedTeams = 200;

@@ -2,7 +2,7 @@
 
 import type { RequestRecord } from '../../api/s3/http/request-record.ts';
 import type { Clock } from '../../base/clock.ts';
-import type { Traffic, TrafficPoint } from '../../clients/admin/console-service.ts';
+import type { Traffic, TrafficPoint } from '../../contracts/admin/console-service.ts';
 
 const stepMs = 10_000;
 const maxPoints = 360;

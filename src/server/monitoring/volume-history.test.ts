@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { VolumeId } from '../../base/ids.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { VolumeHistory } from './volume-history.ts';
 
 const id = 'a'.repeat(16) as VolumeId;

@@ -1,5 +1,5 @@
-import type { VolumeId } from '../../base/ids.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 
 export type Sighting = { readonly id: VolumeId; readonly state: 'up' | 'down' | 'lost' };
 

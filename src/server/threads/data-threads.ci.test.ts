@@ -18,7 +18,7 @@ import { systemClock } from '../../base/clock.ts';
 import { createLog } from '../../base/observe/log.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MiB } from '../../base/units.ts';
-import { amzDate } from '../../clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../contracts/s3/sigv4/canonical.ts';
 import { BlockThreads } from '../../store/rpc/blocks/block-threads.ts';
 import {
   type DataThread,

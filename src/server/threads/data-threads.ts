@@ -7,12 +7,12 @@ import { type Address, type Certificate, type HttpServer, reserveAddress } from 
 import type { S3Audit } from '../../api/s3/http/request-audit.ts';
 import type { S3Log } from '../../api/s3/http/request-record.ts';
 import { defaultS3Limits, minHeldBytes, type S3Limits } from '../../api/s3/limits.ts';
-import { threadTime } from '../../base/async/thread-time.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { AuditLog } from '../../base/observe/audit.ts';
 import type { AuditGate } from '../../base/observe/audit-gate.ts';
 import type { Log } from '../../base/observe/log.ts';
+import { threadTime } from '../../base/teams/thread-time.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import type { BlockThreads } from '../../store/rpc/blocks/block-threads.ts';
 import {

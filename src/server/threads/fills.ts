@@ -10,10 +10,10 @@
 
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { currentParty, runForTeam } from '../../base/async/current-team.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
+import { currentParty, runForTeam } from '../../base/teams/current-team.ts';
 import type { BlockSpace } from '../../store/object/fill/block-space.ts';
 import { BodyFiller } from '../../store/object/fill/body-filler.ts';
 import type { Filled, Filler, FillListener, FillRule, RemoteBody } from '../../store/object/fill/contract.ts';

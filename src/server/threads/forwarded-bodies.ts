@@ -7,10 +7,10 @@
  * lent-pieces.ts would take a round trip for each buffer, and these are as small as a TLS record.
  */
 import type { Permit } from '../../base/async/semaphore.ts';
-import { TeamPlaces } from '../../base/async/team-places.ts';
-import { freeMemory } from '../../base/block-memory.ts';
-import type { PooledBuffer } from '../../base/byte-source.ts';
 import type { CopysetError } from '../../base/errors.ts';
+import { freeMemory } from '../../base/memory/block-memory.ts';
+import type { PooledBuffer } from '../../base/streams/byte-source.ts';
+import { TeamPlaces } from '../../base/teams/team-places.ts';
 import { type Sender, type StreamMessage, serializeError } from './messages.ts';
 
 /** The limit for data that was sent but not read yet. */

@@ -1,5 +1,5 @@
 /**
- * Passes the pieces of a download (base/piece.ts) to another thread, one at a time and without their bytes.
+ * Passes the pieces of a download (store/replica/piece.ts) to another thread, one at a time and without their bytes.
  *
  * 1. The borrower sends `borrow`. The lender answers with `lent`, or with `exhausted` at the end or after an error.
  * 2. The borrower sends `return` with its outcome. The lender may ask for that with `recall`.
@@ -7,9 +7,9 @@
  */
 
 import { assert } from '../../base/assert.ts';
-import { freeMemory } from '../../base/block-memory.ts';
 import { type CopysetError, throwIfBug } from '../../base/errors.ts';
-import type { Description, Outcome, Piece, PieceOptions } from '../../base/piece.ts';
+import { freeMemory } from '../../base/memory/block-memory.ts';
+import type { Description, Outcome, Piece, PieceOptions } from '../../store/replica/piece.ts';
 import { type BorrowerMessage, deserializeError, type LenderMessage, type Sender, serializeError } from './messages.ts';
 
 /** `onOver` is called when the download has ended on this side. */

@@ -5,11 +5,11 @@
 
 import { throwIfAborted } from '../../base/async/abort.ts';
 import { CallTable } from '../../base/async/call-table.ts';
-import { runForTeam } from '../../base/async/current-team.ts';
 import { InFlight } from '../../base/async/promises.ts';
-import { threadTime } from '../../base/async/thread-time.ts';
-import type { PooledBuffer } from '../../base/byte-source.ts';
 import type { CopysetError } from '../../base/errors.ts';
+import type { PooledBuffer } from '../../base/streams/byte-source.ts';
+import { runForTeam } from '../../base/teams/current-team.ts';
+import { threadTime } from '../../base/teams/thread-time.ts';
 import type { Announced } from '../../store/object/announcement.ts';
 import type { ForwardedReply } from '../../store/object/forwarded-request.ts';
 import type { HashChecking, ObjectReader, ObjectStore, ReadCondition } from '../../store/object/store.ts';

@@ -7,7 +7,7 @@ import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { newFileVolume, readExtent, sentParts } from '../../../test/support/file-volumes.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type FileSpan, libc } from '../../base/libc.ts';
+import { type FileSpan, libc } from '../../base/os/libc.ts';
 import { seededRandom } from '../../base/random.ts';
 import { buffersOf } from '../../store/object/send/read-pieces.ts';
 import { type StoreServer, serveStore } from './serve-store.ts';

@@ -4,11 +4,11 @@
  */
 import { parentPort, workerData } from 'node:worker_threads';
 import type { HttpServer } from '../../api/s3/http/http-server.ts';
-import { reportThreadTime } from '../../base/async/thread-time.ts';
-import { addBallast } from '../../base/block-memory.ts';
 import { systemClock } from '../../base/clock.ts';
+import { addBallast } from '../../base/memory/block-memory.ts';
 import type { AuditLog } from '../../base/observe/audit.ts';
 import { AuditGate } from '../../base/observe/audit-gate.ts';
+import { reportThreadTime } from '../../base/teams/thread-time.ts';
 import { serveBlockSockets } from '../../store/rpc/blocks/block-sockets.ts';
 import {
   type StoreHttpServer,

@@ -5,10 +5,10 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortedError, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { CallTable } from '../../base/async/call-table.ts';
-import { currentParty, runForTeam } from '../../base/async/current-team.ts';
-import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
+import { type PooledBuffer, unpooled } from '../../base/streams/byte-source.ts';
+import { currentParty, runForTeam } from '../../base/teams/current-team.ts';
 import type { Announced } from '../../store/object/announcement.ts';
 import { checkHash } from '../../store/object/content/declared-hash.ts';
 import type { ForwardedReply, ForwardOptions } from '../../store/object/forwarded-request.ts';

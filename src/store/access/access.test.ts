@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { actions, emptyContext } from './action.ts';
+import { actions, emptyContext } from '../../contracts/policy/action.ts';
 import { anonymous, rootCredentials, rootIdentity } from './credentials.ts';
 import { decide } from './decide.ts';
 

@@ -1,7 +1,8 @@
 /** Finds the keys that are worth as much as the root key. */
+
+import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
 import { isRefused } from '../catalog/access-keys.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
-import { parseKeyPolicy } from './policy.ts';
 
 /**
  * Returns the enabled keys and roles that may be full administrators, who can obtain the root key with an invitation or

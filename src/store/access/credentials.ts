@@ -1,14 +1,14 @@
 /** The identity of a request's sender, and the access keys that prove that identity. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
 import { fromUtf8, hex, utf8 } from '../../base/bytes.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
-import type { TeamLimits } from '../../base/team.ts';
+import type { TeamLimits } from '../../base/teams/team.ts';
+import { type Policy, parseKeyPolicy } from '../../contracts/policy/policy.ts';
 import { type AccessKeyRecord, isRoleId, roleId, roleName, type TrustRecord } from '../catalog/records/access-key.ts';
-import { type Policy, parseKeyPolicy } from './policy.ts';
 
 /** The user of an access key, as named in policies, together with the policy that the operator gave the key. */
 export type User = {

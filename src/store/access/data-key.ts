@@ -10,13 +10,13 @@
  * docs/design/access.md has the reasons.
  */
 
-import { isPlaceholder } from '../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
 import { refuseUnexpandedSecret } from '../../base/config/unexpanded.ts';
 import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
+import { isPlaceholder } from '../../contracts/s3/access-key-syntax.ts';
 import { changeAccessKey, listAccessKeys } from '../catalog/access-keys.ts';
 import type { RecordCodec } from '../catalog/codec/record.ts';
 import { accessKeyCodec, accessKeyRange } from '../catalog/records/access-key.ts';

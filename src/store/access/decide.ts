@@ -1,9 +1,13 @@
 /** Decides whether a request is allowed. All authorization goes through this file, and the default is to deny. */
 
-import { type CannedAcl, cannedAcls } from '../../base/acl.ts';
 import { unreachable } from '../../base/assert.ts';
-import { type Action, type ContextKey, type RequestContext, type Resource, withValues } from './action.ts';
-import type { Identity, User } from './credentials.ts';
+import {
+  type Action,
+  type ContextKey,
+  type RequestContext,
+  type Resource,
+  withValues,
+} from '../../contracts/policy/action.ts';
 import {
   type AnyAction,
   allowsAllAdministration,
@@ -11,8 +15,10 @@ import {
   effectOf,
   type Policy,
   type Statement,
-} from './policy.ts';
-import { StepBudget } from './step-budget.ts';
+} from '../../contracts/policy/policy.ts';
+import { StepBudget } from '../../contracts/policy/step-budget.ts';
+import { type CannedAcl, cannedAcls } from '../../contracts/s3/acl.ts';
+import type { Identity, User } from './credentials.ts';
 
 export type Decision = 'allow' | 'deny';
 

@@ -1,7 +1,7 @@
 /** The access key of an edge. It is derived from the edge's token, and is not one of the store's access keys. */
 import { deriveKey } from '../../base/encryption/cipher.ts';
+import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
 import { type AccessKey, type Identity, userArn } from './credentials.ts';
-import { parseKeyPolicy } from './policy.ts';
 
 export type EdgeSecret = { readonly id: string; readonly name: string; readonly secret: string };
 

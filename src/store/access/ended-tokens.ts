@@ -6,7 +6,7 @@ import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/ab
 import { utf8 } from '../../base/bytes.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import { sha256 } from '../../base/hash.ts';
+import { sha256 } from '../../base/hash/hash.ts';
 import {
   allEndedTokens,
   type EndedTokensRecord,

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { seededRandom } from '../../base/random.ts';
+import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
 import { addAccessKey, findKeyChain } from '../catalog/access-keys.ts';
 import { changeTeamLimits } from '../catalog/team-limits.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { SecretBox, storeCredentials } from './credentials.ts';
-import { parseKeyPolicy } from './policy.ts';
 import { teamOf } from './teams.ts';
 
 const text = JSON.stringify({ Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] });

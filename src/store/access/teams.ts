@@ -1,6 +1,6 @@
 /** Finds the team of a verified sender. Nothing that a tenant can create or choose leads to another team. */
-import type { Requester } from '../../base/async/fair-shares.ts';
-import { anonymousTeam, type Membership } from '../../base/team.ts';
+import type { Requester } from '../../base/teams/fair-shares.ts';
+import { anonymousTeam, type Membership } from '../../base/teams/team.ts';
 import type { Identity } from './credentials.ts';
 import { edgeOfKey } from './edge-keys.ts';
 

@@ -13,17 +13,17 @@
  */
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
+import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
 import { textField, uintField } from '../catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../catalog/codec/record.ts';
 import { isRoleId, roleId } from '../catalog/records/access-key.ts';
 import type { AccessKey, Credential, Credentials, Identity, Session } from './credentials.ts';
-import { parseKeyPolicy } from './policy.ts';
 
 /**
  * The token alone proves nothing, because every presigned URL shows it. A cookie must therefore also hold the secret,

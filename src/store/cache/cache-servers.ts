@@ -4,7 +4,7 @@
  * lose entries at any time.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BlockName } from '../../base/block-name.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
 
 /** The size of a part. It fits Memcached's default entry limit of 1 MiB. The last part of a block can be smaller. */
 export const partBytes = 512 * 1024;

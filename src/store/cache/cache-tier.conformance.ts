@@ -1,11 +1,11 @@
 /** The conformance tests of a cache tier, which every driver must pass. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { type BlockName, nameBlock } from '../../base/block-name.ts';
-import type { ByteRange } from '../../base/byte-range.ts';
 import { equalBytes, utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { seededRandom } from '../../base/random.ts';
+import { type BlockName, nameBlock } from '../../contracts/storage/block-name.ts';
+import type { ByteRange } from '../../contracts/storage/byte-range.ts';
 import { type CacheServers, partBytes } from './cache-servers.ts';
 import { CacheTier, type CacheTierOptions } from './cache-tier.ts';
 

@@ -1,9 +1,9 @@
 import { createSHA256 } from 'hash-wasm';
 import { expect, test } from 'vitest';
-import { nameBlock } from '../../base/block-name.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { silentLog } from '../../base/observe/log.ts';
+import { nameBlock } from '../../contracts/storage/block-name.ts';
 import { type CacheServers, keyOfPart, partBytes } from './cache-servers.ts';
 import { CacheTier } from './cache-tier.ts';
 

@@ -5,13 +5,13 @@
  */
 import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import { type BlockName, nameBlock } from '../../base/block-name.ts';
-import type { ByteRange } from '../../base/byte-range.ts';
 import { emptyBytes, equalBytes, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import { blake3, digestBytes, hmacSha256 } from '../../base/hash.ts';
+import { blake3, digestBytes, hmacSha256 } from '../../base/hash/hash.ts';
 import type { Log } from '../../base/observe/log.ts';
+import { type BlockName, nameBlock } from '../../contracts/storage/block-name.ts';
+import type { ByteRange } from '../../contracts/storage/byte-range.ts';
 import { type CacheServers, keyOfPart, type PartName, partBytes } from './cache-servers.ts';
 import { ServerHealth } from './server-health.ts';
 

@@ -3,8 +3,8 @@
  */
 import { expect, onTestFinished, test } from 'vitest';
 import { startScriptedServer } from '../../../test/support/scripted-server.ts';
-import { nameBlock } from '../../base/block-name.ts';
 import { utf8 } from '../../base/bytes.ts';
+import { nameBlock } from '../../contracts/storage/block-name.ts';
 import type { CacheServers } from './cache-servers.ts';
 import { openTier } from './cache-tier.conformance.ts';
 import { MemcachedServers } from './memcached/memcached-servers.ts';

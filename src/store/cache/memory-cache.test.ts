@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { type BlockName, nameBlock } from '../../base/block-name.ts';
 import { seededRandom } from '../../base/random.ts';
+import { type BlockName, nameBlock } from '../../contracts/storage/block-name.ts';
 import { MemoryCache } from './memory-cache.ts';
 
 const capacityBytes = 2 * 2 ** 20;

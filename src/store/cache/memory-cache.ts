@@ -4,9 +4,9 @@
  * afterwards, and bytes from `get` must not be changed.
  */
 import { assert } from '../../base/assert.ts';
-import type { BlockName } from '../../base/block-name.ts';
 import { copyOf } from '../../base/bytes.ts';
 import type { CounterSeries, Metrics } from '../../base/observe/metrics/metrics.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
 
 export type MemoryCacheOptions = {
   /** The capacity, including the overhead of each entry. A capacity of 0 disables the cache. */

@@ -10,10 +10,10 @@
  * fences.ts checks tokens, and lock-tokens.ts explains why they increase.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { currentTeam } from '../../base/async/current-team.ts';
 import { compareBytes, successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { currentTeam } from '../../base/teams/current-team.ts';
 import type { Commit, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
 import { type Fence, isInForce, type LockState, readLock, requireHeld } from './fences.ts';

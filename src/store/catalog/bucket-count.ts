@@ -7,7 +7,7 @@ import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { BucketId } from '../../base/ids.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import type { Commit, Kv } from '../kv/kv.ts';
 import { allBucketCounts, bucketCountCodec, bucketCountKey } from './records/bucket-count.ts';
 import { absent } from './stored.ts';

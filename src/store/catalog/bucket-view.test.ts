@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { countingReads } from '../../../test/support/read-counter.ts';
-import { type BucketId, newId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import { type BucketId, newId } from '../../contracts/storage/ids.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { BucketView, recordingBucketChanges } from './bucket-view.ts';
 import { addBucket, changeBucket, listBuckets, removeBucket } from './buckets.ts';

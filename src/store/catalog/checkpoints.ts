@@ -1,10 +1,10 @@
 /** Says which checkpoint rules a bucket may have. features/checkpoints applies them. */
 import { utf8 } from '../../base/bytes.ts';
-import type { CheckpointRule, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
-import { parsePattern } from '../../base/checkpoints/pattern.ts';
+import { memoize } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { memoize } from '../../base/memoize.ts';
 import { cmd } from '../../base/shell.ts';
+import type { CheckpointRule, CheckpointRuleChange } from '../../contracts/checkpoints/contract.ts';
+import { parsePattern } from '../../contracts/checkpoints/pattern.ts';
 import type { BucketRecord } from './records/bucket.ts';
 
 /** The rules are part of the bucket's record, which every write compares. These limits keep them below 64 KiB. */

@@ -5,10 +5,10 @@
  */
 
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
-import { runForTeam, serverTeam } from '../../base/async/current-team.ts';
 import type { Clock } from '../../base/clock.ts';
+import { once } from '../../base/collections/memoize.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { once } from '../../base/memoize.ts';
+import { runForTeam, serverTeam } from '../../base/teams/current-team.ts';
 import type { Kv } from '../kv/kv.ts';
 
 /**

@@ -4,7 +4,7 @@
  * reach it there, and the name is free.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BucketId } from '../../base/ids.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import type { Commit, Kv } from '../kv/kv.ts';
 import { type BucketRecord, bucketCodec, lastingIdOf } from './records/bucket.ts';
 import { allTallies, emptyTally, keptBucketKey, type Tally, tallyCodec, tallyKey } from './records/kept.ts';

@@ -15,9 +15,9 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { concatBytes, equalBytes, hex, utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { sha256 } from '../../base/hash.ts';
-import { type BucketId, idBytes, type UploadId } from '../../base/ids.ts';
+import { sha256 } from '../../base/hash/hash.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
+import { type BucketId, idBytes, type UploadId } from '../../contracts/storage/ids.ts';
 import type { Commit, Kv, Put } from '../kv/kv.ts';
 import { idKey, rangeOf, uint16Key } from './codec/keys.ts';
 import type { BucketRecord } from './records/bucket.ts';

@@ -2,8 +2,8 @@
  * An event is a record that is written in the same commit as the change that it reports. So there is no change without
  * its event, and no event without its change. The module `events` delivers and deletes these records.
  */
-import { sha256 } from '../../base/hash.ts';
-import { type EventName, findRule, type NotificationRule, type WriteOrigin } from '../../base/notifications.ts';
+import { sha256 } from '../../base/hash/hash.ts';
+import { type EventName, findRule, type NotificationRule, type WriteOrigin } from '../../contracts/s3/notifications.ts';
 import type { Put } from '../kv/kv.ts';
 import { keepsVersions } from './find-version.ts';
 import { type BucketRecord, teamOfRules } from './records/bucket.ts';

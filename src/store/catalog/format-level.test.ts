@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
-import { lowestFormatLevel, supportedFormatLevel } from '../../base/format-level.ts';
-import type { ProcessId, StoreId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import { lowestFormatLevel, supportedFormatLevel } from '../../contracts/storage/format-level.ts';
+import type { ProcessId, StoreId } from '../../contracts/storage/ids.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { checkStore } from '../startup/prepare-store.ts';
 import { lockCatalog } from './catalog-lock.ts';

@@ -12,7 +12,7 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { supportedFormatLevel } from '../../base/format-level.ts';
+import { supportedFormatLevel } from '../../contracts/storage/format-level.ts';
 import type { Expectation, Kv } from '../kv/kv.ts';
 import { readSiteState } from './nodes.ts';
 import { groupCodec, groupKey, type SiteEntry } from './records/group.ts';

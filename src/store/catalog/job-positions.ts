@@ -5,7 +5,7 @@
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { RecordCodec } from './codec/record.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from './records/bucket.ts';

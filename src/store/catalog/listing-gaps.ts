@@ -4,10 +4,10 @@
  * further each time, and never misses an object.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { TeamQueue } from '../../base/async/team-queue.ts';
 import { compareBytes } from '../../base/bytes.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { TeamQueue } from '../../base/teams/team-queue.ts';
 import type { Change, Kv, KvStatus, Revision } from '../kv/kv.ts';
 import { type KeyListing, type KeyQuery, listKeys, startOfListing } from './listing.ts';
 import type { BucketRecord } from './records/bucket.ts';

@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { compareBytes, utf8 } from '../../base/bytes.ts';
-import type { BucketId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { type KeyQuery, listKeys } from './listing.ts';

@@ -6,8 +6,8 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { prefixEnd, successor, utf8 } from '../../base/bytes.ts';
-import type { UploadId } from '../../base/ids.ts';
 import { MiB } from '../../base/units.ts';
+import type { UploadId } from '../../contracts/storage/ids.ts';
 import type { Kv, Revision } from '../kv/kv.ts';
 import { idKey, keyOf } from './codec/keys.ts';
 import type { RecordDecoder } from './codec/record.ts';

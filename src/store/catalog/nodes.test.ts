@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { ProcessId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { ProcessId } from '../../contracts/storage/ids.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { readSiteState, setMaintenance } from './nodes.ts';
 import { heartbeatCodec, leaseCodec, nodeKeys } from './records/lease.ts';

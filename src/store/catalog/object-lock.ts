@@ -5,8 +5,8 @@
  */
 
 import { CopysetError } from '../../base/errors.ts';
-import type { DefaultRetention, ObjectLockSetting, Retention, VersionLock } from '../../base/object-lock.ts';
 import { dayMs } from '../../base/units.ts';
+import type { DefaultRetention, ObjectLockSetting, Retention, VersionLock } from '../../contracts/s3/object-lock.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import type { VersionRecord } from './records/version.ts';
 

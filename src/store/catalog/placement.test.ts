@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { present } from '../../base/assert.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { type Kv, withCommit } from '../kv/kv.ts';
 import { changePlacement, readPlacement, removeVolumeEntry } from './placement.ts';
 import { volumeCodec, volumeKey } from './records/volume-entry.ts';

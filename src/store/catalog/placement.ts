@@ -1,7 +1,7 @@
 /** Reads and changes the records of volumes and layouts. They change together in one commit, under a new epoch. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import type { ClassLayout } from '../layout/layout.ts';
 import { uintField } from './codec/fields.ts';

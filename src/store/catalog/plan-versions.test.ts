@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { present } from '../../base/assert.ts';
 import { type ErrorCode, isCopysetError } from '../../base/errors.ts';
-import type { BucketId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { addBucket, findBucket } from './buckets.ts';
 import { putEvent } from './events.ts';

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
 import { isCopysetError, toCopysetError } from '../../base/errors.ts';
-import type { BucketId } from '../../base/ids.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import { addBucket, changeBucket, findBucket } from './buckets.ts';
 import { quotaUsage, setQuota } from './quotas.ts';

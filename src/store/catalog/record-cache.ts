@@ -3,7 +3,7 @@
  * database. The cache follows the commits of its own process; call `clear` after those of other processes.
  */
 
-import { BoundedMap } from '../../base/bounded-map.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import type { Commit, CommitResult, Entry } from '../kv/kv.ts';
 import { keyPrefixes } from './codec/keys.ts';
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { type BlockName, partitionOf } from '../../base/block-name.ts';
 import { hex } from '../../base/bytes.ts';
 import { seededRandom } from '../../base/random.ts';
+import { type BlockName, partitionOf } from '../../contracts/storage/block-name.ts';
 import { type Kv, withCommit } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { enqueueRepairs, scanRepairsIn } from './repair-queue.ts';

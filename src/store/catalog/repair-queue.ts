@@ -1,9 +1,9 @@
 /** The repair queue: blocks with missing copies. An entry stays in the catalog until the block is repaired. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { type BlockName, partitionCount, partitionOf } from '../../base/block-name.ts';
 import { successor } from '../../base/bytes.ts';
-import { isCodedClass } from '../../base/erasure-code.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { type BlockName, partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
+import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Kv, Put } from '../kv/kv.ts';
 import {
   allRepairs,

@@ -2,7 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { BucketId } from '../../base/ids.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import type { BucketSites, SiteRoles } from './records/bucket-sites.ts';

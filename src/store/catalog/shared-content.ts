@@ -6,7 +6,7 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
-import type { BucketId } from '../../base/ids.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import type { Commit, Expectation, Kv, Put } from '../kv/kv.ts';
 import { type CountedVersion, versionCharge } from './charges.ts';
 import { contentCountCodec, contentCountKey, contentCountsOf } from './records/content-count.ts';

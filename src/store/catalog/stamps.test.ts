@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { present } from '../../base/assert.ts';
 import { systemClock } from '../../base/clock.ts';
-import type { BucketId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { withCommit } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { addBucket, changeBucket, findBucket } from './buckets.ts';

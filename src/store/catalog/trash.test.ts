@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from 'vitest';
-import { nameBlock } from '../../base/block-name.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { seededRandom } from '../../base/random.ts';
+import { nameBlock } from '../../contracts/storage/block-name.ts';
 import type { Kv } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { allTrash } from './records/trash.ts';

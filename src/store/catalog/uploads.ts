@@ -2,7 +2,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes, successor } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { BucketId, UploadId } from '../../base/ids.ts';
+import type { BucketId, UploadId } from '../../contracts/storage/ids.ts';
 import type { Commit, Kv, Put } from '../kv/kv.ts';
 import { partCharge, uploadCharge } from './charges.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from './records/bucket.ts';

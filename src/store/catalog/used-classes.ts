@@ -2,8 +2,8 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
-import type { ClassId } from '../../base/block-address.ts';
-import { getOrCreate, memoize } from '../../base/memoize.ts';
+import { getOrCreate, memoize } from '../../base/collections/memoize.ts';
+import type { ClassId } from '../../contracts/storage/block-address.ts';
 import type { Kv } from '../kv/kv.ts';
 import { type BucketRecord, classOf } from './records/bucket.ts';
 import { allMoves, moveCodec, moveKey } from './records/move.ts';

@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
-import type { BucketId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { addBucket, changeBucket, findBucket } from './buckets.ts';

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
 import { FaultSchedule } from '../../base/fault-schedule.ts';
-import type { BucketId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { withKvFaults } from '../kv/faults/faulty-kv.ts';
 import type { Kv, Put } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';

@@ -8,9 +8,9 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { WriteOrigin } from '../../base/notifications.ts';
-import type { VersionLock } from '../../base/object-lock.ts';
 import { becauseOf } from '../../base/obstacles.ts';
+import type { WriteOrigin } from '../../contracts/s3/notifications.ts';
+import type { VersionLock } from '../../contracts/s3/object-lock.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
 import { hiddenByConflict } from './conflicts.ts';

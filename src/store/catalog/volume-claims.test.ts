@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { VolumeId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { acceptClaims, readWithheld, withhold } from './volume-claims.ts';
 

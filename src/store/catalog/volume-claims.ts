@@ -1,6 +1,6 @@
 /** Reads and writes the claims on volumes. startup/volumes/volume-claims.ts explains their purpose. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import { missingMark } from './history.ts';
 import {

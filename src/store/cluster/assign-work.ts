@@ -2,9 +2,10 @@
  * Divides up the work that belongs to no particular node. Every node computes the same answers from the heartbeats, so
  * there are no elections. Two nodes can disagree for a moment, so nothing here may be needed for safety.
  */
-import type { VolumeId } from '../../base/ids.ts';
-import { memoize } from '../../base/memoize.ts';
-import { seedOf } from '../../base/rendezvous.ts';
+
+import { memoize } from '../../base/collections/memoize.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { seedOf } from '../../contracts/storage/rendezvous.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 
 /** Whether either of the two nodes cannot reach the other. */

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { equalBytes } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
-import { newId, type ProcessId } from '../../base/ids.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { seededRandom } from '../../base/random.ts';
+import { newId, type ProcessId } from '../../contracts/storage/ids.ts';
 import { bucketKey } from '../catalog/records/bucket.ts';
 import { absent } from '../catalog/stored.ts';
 import { type Commit, type Kv, withCommit } from '../kv/kv.ts';

@@ -5,9 +5,9 @@
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { idBytes } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
+import { idBytes } from '../../contracts/storage/ids.ts';
 import { keyPrefixes } from '../catalog/codec/keys.ts';
 import type { Lease } from '../catalog/lease.ts';
 import { LeasedKv, withRoomForOneOperation } from '../catalog/leased-kv.ts';

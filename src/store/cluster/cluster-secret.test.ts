@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
-import { newId, type ProcessId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import { newId, type ProcessId } from '../../contracts/storage/ids.ts';
 import { SecretBox } from '../access/credentials.ts';
 import { openDataKey } from '../access/data-key.ts';
 import { addAccessKey } from '../catalog/access-keys.ts';

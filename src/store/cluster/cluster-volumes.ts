@@ -12,9 +12,9 @@
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { allVolumes, idOfVolumeKey, type VolumeEntry, volumeCodec } from '../catalog/records/volume-entry.ts';
 import { type Scanned, scanPages } from '../catalog/stored.ts';
 import type { Duties } from '../maintenance/duties.ts';

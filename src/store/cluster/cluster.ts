@@ -6,10 +6,10 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { BackgroundJob, Round } from '../../base/jobs/runner.ts';
-import type { Finding } from '../../clients/admin/contract.ts';
-import type { Absence, Backend } from '../../clients/admin/site-status.ts';
+import type { Finding } from '../../contracts/admin/contract.ts';
+import type { Absence, Backend } from '../../contracts/admin/site-status.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Lease } from '../catalog/lease.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import type { DatabaseMembers } from '../kv/members.ts';

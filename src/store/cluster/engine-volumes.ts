@@ -10,10 +10,10 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { isBack } from '../maintenance/adopt.ts';

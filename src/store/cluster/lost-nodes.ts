@@ -11,11 +11,11 @@
 
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import type { Absence } from '../../clients/admin/site-status.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { Absence } from '../../contracts/admin/site-status.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { mostCopies } from '../layout/layout.ts';
 import { classesInUse, planRemoval } from '../maintenance/removal-plan.ts';
 import { asLost, stateOnReturn } from '../maintenance/volume-monitor.ts';

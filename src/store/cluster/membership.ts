@@ -17,9 +17,9 @@ import { anySignal, type CallOptions, raceAbort } from '../../base/async/abort.t
 import { InFlight } from '../../base/async/promises.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Random } from '../../base/random.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { expulsion, heartbeatsPerLease, type Lease } from '../catalog/lease.ts';
 import { type NodeState, readSiteState, type SiteState } from '../catalog/nodes.ts';
 import { barrierKey, nodeKeys } from '../catalog/records/lease.ts';

@@ -5,7 +5,7 @@ import { lookup } from 'node:dns/promises';
 import { isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { settlesWithin, systemClock } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { hostOf } from '../kv/members.ts';
 
 const wildcards: readonly string[] = ['0.0.0.0', '::'];

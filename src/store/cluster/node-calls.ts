@@ -1,14 +1,14 @@
 /** The calls between nodes, apart from those to volumes (volume/node). */
 
 import type { ComparedSettings } from '../../base/config/site-settings.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { FailingJob } from '../../base/jobs/runner.ts';
-import type { ServerMemory } from '../../base/memory-needs.ts';
-import type { Finding, JobProgress } from '../../clients/admin/contract.ts';
-import type { Observations } from '../../clients/admin/early-warnings.ts';
-import type { Absence } from '../../clients/admin/site-status.ts';
-import type { SystemDiskStatus } from '../../clients/admin/system-disk.ts';
-import type { TeamUsage } from '../../clients/admin/teams.ts';
+import type { Finding, JobProgress } from '../../contracts/admin/contract.ts';
+import type { Observations } from '../../contracts/admin/early-warnings.ts';
+import type { Absence } from '../../contracts/admin/site-status.ts';
+import type { SystemDiskStatus } from '../../contracts/admin/system-disk.ts';
+import type { TeamUsage } from '../../contracts/admin/teams.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import type { ServerMemory } from '../../contracts/storage/memory-needs.ts';
 import type { BlockLocation } from '../replica/block-store.ts';
 import type { Shortage } from '../replica/room.ts';
 import { jsonOperation } from '../rpc/rpc.ts';

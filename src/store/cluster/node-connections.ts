@@ -4,12 +4,12 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { BackgroundJob, JobRunner, Round } from '../../base/jobs/runner.ts';
-import { getOrCreate } from '../../base/memoize.ts';
 import type { Log } from '../../base/observe/log.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import type { JsonOperation, RpcConnection } from '../rpc/rpc.ts';

@@ -6,7 +6,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { hasCopies } from '../volume/has-copies.ts';
 import type { Volume } from '../volume/volume.ts';
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { changeVolumes } from '../replica/change-volumes.ts';

@@ -4,9 +4,9 @@
  * alone in its rack for a while, and would be given a copy of every block.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import { changePlacement, readPlacement } from '../catalog/placement.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';

@@ -9,7 +9,7 @@
  *
  * In the same way, the heartbeat says that the owner's volumes have enough free space (replica/nearly-full.ts).
  */
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { HeartbeatReport } from '../catalog/lease.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import type { NodeParts } from './node-parts.ts';

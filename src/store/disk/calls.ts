@@ -4,8 +4,8 @@
  */
 import { abortedError, type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import { holdDuring } from '../../base/block-memory.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { holdDuring } from '../../base/memory/block-memory.ts';
 import type { Disk, DiskFile } from './disk.ts';
 
 /** Starts `work` unless the signal is already aborted, then settles with the work or the abort, whichever is first. */

@@ -2,9 +2,10 @@
  * Memory for direct I/O, and a test for whether a disk supports it. Direct I/O needs page-aligned memory. In plain
  * JavaScript, the only way to get such memory is a WebAssembly memory, which always starts at a page boundary.
  */
-import { pageOffsetOf } from '../../base/aligned-memory.ts';
+
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
+import { pageOffsetOf } from '../../base/memory/aligned-memory.ts';
 import { type Disk, directAlignBytes } from './disk.ts';
 
 declare const WebAssembly: {

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { BlockMemory, give } from '../../base/block-memory.ts';
 import { concatBytes, equalBytes, utf8 } from '../../base/bytes.ts';
+import { BlockMemory, give } from '../../base/memory/block-memory.ts';
 import { seededRandom } from '../../base/random.ts';
 import { alignedMemory, canDirect } from './direct.ts';
 import { type Disk, directAlignBytes, type OpenMode } from './disk.ts';

@@ -13,7 +13,8 @@
  * - Order: calls on one file may overlap. To order two calls, await the first before starting the second.
  * - Buffers: until the promise settles, do not change a buffer passed to `write`, or use one passed to `read`. An
  *   aborted call rejects immediately, but its operation may still take place. The disk holds block memory until then,
- *   so the caller can give it back at once (base/block-memory.ts). Other buffers must never be reused after an abort.
+ *   so the caller can give it back at once (base/memory/block-memory.ts). Other buffers must never be reused after an
+ *   abort.
  * - Errors: `disk.full` (ENOSPC, EDQUOT), `disk.not_found`, `disk.exists`, `disk.io` (everything else), `volume.locked`
  *   from `lock`, `closed` from a closed file. A write that fails with `disk.full` may have written some of its bytes.
  * - Direct I/O: a file opened with `direct` bypasses the page cache. Memory addresses, positions and lengths must be
@@ -23,7 +24,7 @@
  * - Concurrency: any number of calls may overlap; `limitDisk` limits them.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { type FileSpan, pageBytes } from '../../base/libc.ts';
+import { type FileSpan, pageBytes } from '../../base/os/libc.ts';
 
 export type OpenMode = 'read' | 'write' | 'create' | 'create-new';
 

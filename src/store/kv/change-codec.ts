@@ -1,5 +1,5 @@
 /** Encodes the changes of a batch for the log records of the journal. See docs/formats/journal.md. */
-import { ByteReader, ByteWriter } from '../../base/byte-stream.ts';
+import { ByteReader, ByteWriter } from '../../base/streams/byte-stream.ts';
 import type { Change, Put } from './kv.ts';
 
 export function encodeChanges(changes: readonly Change[]): Uint8Array {

@@ -6,8 +6,8 @@
  */
 import { hex } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { earlierFormatError } from '../../base/format-level.ts';
-import { crc32c } from '../../base/hash.ts';
+import { crc32c } from '../../base/hash/hash.ts';
+import { earlierFormatError } from '../../contracts/storage/format-level.ts';
 
 export const checksumBytes = 4;
 /** An operator needs the whole key to repair the record. Only a damaged key is longer than this. */

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
-import { runForTeam } from '../../base/async/current-team.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { runForTeam } from '../../base/teams/current-team.ts';
 import { CommitQueue, type CommitQueueLimits } from './commit-queue.ts';
 import type { Commit, CommitResult } from './kv.ts';
 

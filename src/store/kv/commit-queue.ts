@@ -4,9 +4,9 @@
  * team keep their order, and teams share the queue and each batch. The urgent work of a team counts as another team.
  */
 import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
-import { currentTeam, isUrgentWork, runForTeam, serverTeam } from '../../base/async/current-team.ts';
 import type { Gather } from '../../base/async/gather.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { currentTeam, isUrgentWork, runForTeam, serverTeam } from '../../base/teams/current-team.ts';
 import type { Commit, CommitResult } from './kv.ts';
 
 export type CommitQueueLimits = {

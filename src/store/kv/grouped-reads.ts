@@ -4,10 +4,10 @@
  * take turns for the places in a group.
  */
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
-import { currentParty, runForTeam, serverTeam } from '../../base/async/current-team.ts';
 import { afterTurn } from '../../base/clock.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { currentParty, runForTeam, serverTeam } from '../../base/teams/current-team.ts';
 
 type PendingRead<Query, Answer> = { readonly query: Query; readonly settled: PromiseWithResolvers<Answer> };
 

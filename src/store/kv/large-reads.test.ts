@@ -1,10 +1,10 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { SimTime } from '../../../test/support/sim-clock.ts';
-import { runForTeam } from '../../base/async/current-team.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
+import { runForTeam } from '../../base/teams/current-team.ts';
 import { GroupedReads } from './grouped-reads.ts';
 import { type Kv, withCommit } from './kv.ts';
 import { withQueuedReads } from './large-reads.ts';

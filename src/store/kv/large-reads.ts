@@ -3,11 +3,11 @@
  * together, and their answers would hold the thread. Teams take turns, and the server's own work is one more team.
  */
 import { type CallOptions, LinkedAbort, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
-import { currentTeam } from '../../base/async/current-team.ts';
 import { Steps } from '../../base/async/steps.ts';
-import { TeamQueue } from '../../base/async/team-queue.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { currentTeam } from '../../base/teams/current-team.ts';
+import { TeamQueue } from '../../base/teams/team-queue.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
 import { isLargeRead, type Kv, type RangeQuery, type RangeResult } from './kv.ts';
 

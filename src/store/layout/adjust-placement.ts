@@ -8,7 +8,7 @@
  *    exchanges (exchange-graph.ts). Exchanges without data movement come first, which keeps the total minimal.
  */
 import { assert, present } from '../../base/assert.ts';
-import { partitionCount } from '../../base/block-name.ts';
+import { partitionCount } from '../../contracts/storage/block-name.ts';
 import { type CostOf, shortestPath } from './exchange-graph.ts';
 import { type Exchange, hole, Placement } from './placement.ts';
 import { combinedRank, fits, minBy, type SpreadTree } from './spread-tree.ts';

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { codedClassId, fragmentCount, parseCode } from '../../base/erasure-code.ts';
+import { codedClassId, fragmentCount, parseCode } from '../../contracts/storage/erasure-code.ts';
 import { changed, clusterOf, flatVolume, flatVolumes, volumeId, volumesOnNodes } from './cluster-arbitrary.ts';
 import {
   type ClassLayout,

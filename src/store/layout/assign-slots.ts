@@ -7,7 +7,7 @@
  * 3. Other volumes fill the free slots. What remains are holes.
  */
 import { assert } from '../../base/assert.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { type ClassLayout, type Copyset, codedLayout, type Slot } from './layout.ts';
 
 /** Returns the slots of a new partition. */

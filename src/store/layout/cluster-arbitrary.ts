@@ -1,7 +1,7 @@
 /** Generates random clusters and changes of them for property tests of layouts. */
 import * as fc from 'fast-check';
-import { partitionCount } from '../../base/block-name.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { partitionCount } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { type ClassLayout, type Copyset, copysetOfPartition, type DomainPath, type LayoutVolume } from './layout.ts';
 import { type PlanLayoutInput, planLayout } from './plan-layout.ts';
 

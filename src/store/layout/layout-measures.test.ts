@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { partitionCount } from '../../base/block-name.ts';
+import { partitionCount } from '../../contracts/storage/block-name.ts';
 import { flatVolumes, planned, volumeId } from './cluster-arbitrary.ts';
 import type { ClassLayout, Copyset } from './layout.ts';
 import { balanceOf, movementLowerBound, movementOf, scatterWidths } from './layout-measures.ts';

@@ -1,6 +1,6 @@
 /** Measures of a layout, for tests: movement, balance, scatter width. */
-import { partitionCount } from '../../base/block-name.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { partitionCount } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { keptPlacement } from './adjust-placement.ts';
 import { type ClassLayout, type Copyset, copysetOfPartition, type LayoutVolume } from './layout.ts';
 import { hole } from './placement.ts';

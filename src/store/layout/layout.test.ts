@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type BlockName, parseBlockName } from '../../base/block-name.ts';
+import { type BlockName, parseBlockName } from '../../contracts/storage/block-name.ts';
 import { flatVolumes, planned, volumeId } from './cluster-arbitrary.ts';
 import { copysetOf, copysetOfPartition, holdersOf, partitionsOn, withoutMoving } from './layout.ts';
 

@@ -4,12 +4,12 @@
  * computes it.
  */
 
-import type { ClassId } from '../../base/block-address.ts';
-import { type BlockName, partitionCount, partitionOf } from '../../base/block-name.ts';
-import { counted } from '../../base/counted.ts';
-import { codeOfClass, printCode } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { counted } from '../../base/text/counted.ts';
+import type { ClassId } from '../../contracts/storage/block-address.ts';
+import { type BlockName, partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
+import { codeOfClass, printCode } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 
 /** Failure domains, widest first. Volumes are in the same rack if their site, zone and rack have the same names. */
 export const domainLevels = ['site', 'zone', 'rack', 'node', 'disk'] as const;

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { partitionCount } from '../../base/block-name.ts';
+import { partitionCount } from '../../contracts/storage/block-name.ts';
 import {
   changed,
   clusterOf,

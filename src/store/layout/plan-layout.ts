@@ -11,11 +11,11 @@
  */
 
 import { assert } from '../../base/assert.ts';
-import type { ClassId } from '../../base/block-address.ts';
-import { partitionCount } from '../../base/block-name.ts';
-import { isCodedClass } from '../../base/erasure-code.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import { type Random, seededRandom, shuffled } from '../../base/random.ts';
+import type { ClassId } from '../../contracts/storage/block-address.ts';
+import { partitionCount } from '../../contracts/storage/block-name.ts';
+import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { adjustPlacement } from './adjust-placement.ts';
 import { firstSlots, nextSlots, withReturnedVolumes } from './assign-slots.ts';
 import {

@@ -3,7 +3,7 @@
  * table.
  */
 import { assert } from '../../base/assert.ts';
-import { partitionCount } from '../../base/block-name.ts';
+import { partitionCount } from '../../contracts/storage/block-name.ts';
 import { type ClassLayout, copysetOfPartition, type LayoutVolume, type PlacementRule } from './layout.ts';
 import { hole } from './placement.ts';
 import { codedSpreadTree, type SpreadTree, spreadTree } from './spread-tree.ts';

@@ -3,10 +3,10 @@
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
-import { absoluteLocation, isUrl, shareEngine } from '../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import type { NewVolume } from '../../clients/admin/volume-service.ts';
+import type { NewVolume } from '../../contracts/admin/volume-service.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { absoluteLocation, isUrl, shareEngine } from '../../contracts/storage/volume-location.ts';
 import { removeVolumeEntry } from '../catalog/placement.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { readWithheld } from '../catalog/volume-claims.ts';

@@ -1,15 +1,15 @@
 /** Starts and stops all background jobs of a store. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { trimPauseMs } from '../../base/block-memory.ts';
 import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { BackgroundJob, JobRunner } from '../../base/jobs/runner.ts';
+import { trimPauseMs } from '../../base/memory/block-memory.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { AbandonedCursors } from '../catalog/cursors.ts';
 import { LockExpiry } from '../object/app-locks.ts';
 import type { OpenVolume } from '../replica/change-volumes.ts';

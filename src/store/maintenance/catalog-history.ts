@@ -16,10 +16,10 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { type Clock, deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import { newId } from '../../base/ids.ts';
 import type { BackgroundJob, JobRules, JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Random } from '../../base/random.ts';
+import { newId } from '../../contracts/storage/ids.ts';
 import {
   acceptMissingMarks,
   addMark,

@@ -5,11 +5,11 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import { Steps } from '../../base/async/steps.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
 import { successor } from '../../base/bytes.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { RecordDecoder } from '../catalog/codec/record.ts';
 import { allParts, partCodec } from '../catalog/records/part.ts';
 import { allVersions, type Content, versionCodec } from '../catalog/records/version.ts';

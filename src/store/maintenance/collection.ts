@@ -7,9 +7,9 @@
  */
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { Log } from '../../base/observe/log.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { raiseSliceCount, readSliceCount, type Slice, sliceOf, slicesNeeded } from '../object/collect/slices.ts';
 import { isAnyVolumeNearlyFull } from '../replica/nearly-full.ts';
 import type { Storage } from '../startup/storage.ts';

@@ -1,9 +1,9 @@
 /** Says where data may be lost, so that the search for it asks about nothing else. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { type BlockName, partitionCount, partitionOf } from '../../base/block-name.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import { type BlockName, partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { allRepairs } from '../catalog/records/repair-entry.ts';
 import { bucketsByClass } from '../catalog/used-classes.ts';

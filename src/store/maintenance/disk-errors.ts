@@ -2,11 +2,12 @@
  * Counts the errors of the disks that this process has open: I/O errors, and copies that turn out to be corrupt. Only
  * what the disk's own node has seen counts, so that neither the network nor another node's memory is blamed on a disk.
  */
-import { addressKey, type BlockAddress } from '../../base/block-address.ts';
-import { give } from '../../base/block-memory.ts';
+
 import type { Clock } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { give } from '../../base/memory/block-memory.ts';
+import { addressKey, type BlockAddress } from '../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { type ErrorCounts, ErrorHistory } from '../replica/core/error-history.ts';
 import type { VolumeRegistry } from '../replica/volume-registry.ts';
 import { isDiskError } from '../volume/failures.ts';

@@ -2,10 +2,10 @@
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { namesOf, partitionsOf, SpreadBlocks } from '../../../test/support/spread-blocks.ts';
-import { partitionOf } from '../../base/block-name.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
+import { partitionOf } from '../../contracts/storage/block-name.ts';
 import { allVersions } from '../catalog/records/version.ts';
 import { FormerHolders } from './free-space.ts';
 import { continueComparison, scrub } from './scrubber.ts';

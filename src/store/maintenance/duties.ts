@@ -1,6 +1,6 @@
 /** Which part of the maintenance this process does. A store on one machine does all of it; nodes divide it up. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 
 export type Duties = {

@@ -1,7 +1,7 @@
 /** Starts the jobs that look for trouble before it causes a failure: slow parts, failing disks and growth. */
 
 import type { JobRules, JobRunner } from '../../base/jobs/runner.ts';
-import type { Observations } from '../../clients/admin/early-warnings.ts';
+import type { Observations } from '../../contracts/admin/early-warnings.ts';
 import type { Duties } from './duties.ts';
 import { FailingDisks, type FailingDisksOptions } from './failing-disks.ts';
 import { GrowthRecorder } from './growth.ts';

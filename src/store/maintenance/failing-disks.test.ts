@@ -5,9 +5,9 @@ import {
   type TimedSiteOptions,
   withTimedSite,
 } from '../../../test/support/timed-site.ts';
-import { addressKey } from '../../base/block-address.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { silentLog } from '../../base/observe/log.ts';
+import { addressKey } from '../../contracts/storage/block-address.ts';
 import { readPlacement } from '../catalog/placement.ts';
 import { movePartitions } from '../replica/move-partitions.ts';
 import { VolumeRegistry } from '../replica/volume-registry.ts';

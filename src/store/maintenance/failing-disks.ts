@@ -5,10 +5,10 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
-import type { DiskErrorStatus } from '../../clients/admin/early-warnings.ts';
-import { diskOf } from '../../clients/admin/shared-disks.ts';
+import type { DiskErrorStatus } from '../../contracts/admin/early-warnings.ts';
+import { diskOf } from '../../contracts/admin/shared-disks.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import type { ClassLayout } from '../layout/layout.ts';
 import { changeVolumes } from '../replica/change-volumes.ts';

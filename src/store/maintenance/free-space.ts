@@ -2,10 +2,11 @@
  * Deletes the copies that have moved to other volumes: after the grace period, or at once if a volume is nearly full.
  * Each node does this for the volumes that it has open. A scrub finds the copies that are left over.
  */
-import { partitionCount } from '../../base/block-name.ts';
+
 import { maxNodeSkewMs } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { partitionCount } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { type ClassLayout, holdersOfPartition } from '../layout/layout.ts';
 import { isLowOnSpace, isNearlyFull } from '../replica/nearly-full.ts';
 import { removeExtraCopies, removeMovedCopies } from '../replica/scrub.ts';

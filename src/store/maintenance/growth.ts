@@ -6,7 +6,7 @@
  * between a restart or a change of the coordinator and the next measurement is left out.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { type GrowthInterval, growthCodec, growthKey } from '../catalog/records/growth.ts';
 import { asRead, readRecord } from '../catalog/stored.ts';
 import { bucketsByClass } from '../catalog/used-classes.ts';

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { systemClock } from '../../base/clock.ts';
-import { parseCode } from '../../base/erasure-code.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { parseCode } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { VolumeState } from '../catalog/records/volume-entry.ts';
 import { classWithCode } from '../replica/coded-classes.ts';
 import { type RegisteredVolume, VolumeRegistry } from '../replica/volume-registry.ts';

@@ -3,10 +3,10 @@
  * codes, because fragments that survive m lost disks are useless if the catalog does not.
  */
 
-import { isUrl } from '../../base/config/volume-location.ts';
-import { codeOfClass } from '../../base/erasure-code.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
+import { codeOfClass } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { journalCount, type OpenCatalog } from '../startup/catalog/open-catalog.ts';
 import type { Storage } from '../startup/storage.ts';

@@ -3,7 +3,7 @@ import { Machine } from '../../../test/simulation/journal/machine.ts';
 import { type JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import { createLog } from '../../base/observe/log.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
-import type { Finding } from '../../clients/admin/contract.ts';
+import type { Finding } from '../../contracts/admin/contract.ts';
 import { JournalScrubber } from './journal-scrubber.ts';
 
 const hourMs = 3_600_000;

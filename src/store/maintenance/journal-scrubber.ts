@@ -4,11 +4,11 @@
  */
 
 import type { Clock } from '../../base/clock.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Counter, Metrics } from '../../base/observe/metrics/metrics.ts';
 import { MiB } from '../../base/units.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Damage } from '../kv/journal/member.ts';
 import type { JournalScrub, ScrubOptions } from '../kv/journal/scrub.ts';
 import type { OpenCatalog } from '../startup/catalog/open-catalog.ts';

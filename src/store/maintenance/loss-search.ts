@@ -8,12 +8,12 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
 import { emptyBytes } from '../../base/bytes.ts';
 import { deadline } from '../../base/clock.ts';
 import { type CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
-import type { LostData, LostObject } from '../../clients/admin/object-data.ts';
+import type { LostData, LostObject } from '../../contracts/admin/object-data.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { bucketOfVersion, versionCodec, versionsIn } from '../catalog/records/version.ts';
 import { versionIdOf } from '../catalog/stamps.ts';

@@ -3,11 +3,11 @@
  * the blocks that no volume has, which can happen after several volumes were restored from backups.
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { partitionOf } from '../../base/block-name.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { ShownJob } from '../../base/jobs/jobs.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import { partitionOf } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { keyPrefixes, type RecordKind } from '../catalog/codec/keys.ts';
 import { allLayouts, layoutCodec } from '../catalog/records/layout-entry.ts';

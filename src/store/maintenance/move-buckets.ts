@@ -1,9 +1,9 @@
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { BackgroundJob, JobRules, JobRunner } from '../../base/jobs/runner.ts';
+import { counted } from '../../base/text/counted.ts';
 import { dayMs } from '../../base/units.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { allMoves, type MoveRecord, moveCodec } from '../catalog/records/move.ts';
 import { collectRecords, type Stored, scanRecords } from '../catalog/stored.ts';
 import { type MoveProgress, type MoveResult, moveObjects } from '../object/move-objects.ts';

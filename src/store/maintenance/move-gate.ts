@@ -1,7 +1,7 @@
 /** Decides when the move of a bucket must wait: for a volume that is offline, or for room. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { memoize } from '../../base/memoize.ts';
+import { memoize } from '../../base/collections/memoize.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { ClassLayout } from '../layout/layout.ts';
 import type { Storage } from '../startup/storage.ts';
 

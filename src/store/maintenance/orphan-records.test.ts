@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { type RecordKind, rangeOf } from '../catalog/codec/keys.ts';
 import { JobPosition } from '../catalog/job-positions.ts';

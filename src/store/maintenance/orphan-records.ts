@@ -1,7 +1,7 @@
 /** Removes the records that stay behind if a process stops while it deletes their bucket or their volume. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
-import { type BucketId, idBytes } from '../../base/ids.ts';
+import { type BucketId, idBytes } from '../../contracts/storage/ids.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { idKey, keyOf, rangeOf } from '../catalog/codec/keys.ts';
 import { absenceCheck } from '../catalog/confirm-reads.ts';

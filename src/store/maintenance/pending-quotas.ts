@@ -1,7 +1,7 @@
 /** Changes quotas. The count for a first quota runs as a job, which is continued if its process has stopped. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BucketId } from '../../base/ids.ts';
 import type { Jobs } from '../../base/jobs/jobs.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { finishPendingQuota, requestQuota, sharesQuota } from '../catalog/quotas.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';

@@ -1,8 +1,8 @@
 /** Works out what would happen if some volumes left the layouts together, and whether the store can do without them. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { readPlacement } from '../catalog/placement.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { bucketsByClass } from '../catalog/used-classes.ts';

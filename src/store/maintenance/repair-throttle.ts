@@ -1,6 +1,6 @@
 /** Slows repairs down while clients are served, and to the rate that the operator has set. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { OnUnit } from '../replica/repair-block.ts';
 import { type Storage, usersAreServed } from '../startup/storage.ts';
 

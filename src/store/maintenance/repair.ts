@@ -5,12 +5,12 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { allDone } from '../../base/async/promises.ts';
-import { partitionCount, partitionOf } from '../../base/block-name.ts';
 import { settlesWithin } from '../../base/clock.ts';
 import { type CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
-import { repairMemory } from '../../base/memory-needs.ts';
+import { partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { repairMemory } from '../../contracts/storage/memory-needs.ts';
 import { classOf } from '../catalog/records/bucket.ts';
 import { allRepairs } from '../catalog/records/repair-entry.ts';
 import { scanRepairQueue } from '../catalog/repair-queue.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { ReturnPauses } from './return-pauses.ts';
 
 test('the pause between returns doubles up to a day, and starts over when the volume has worked for long', () => {

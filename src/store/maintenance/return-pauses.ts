@@ -2,7 +2,7 @@
  * Spaces out the returns of volumes that were lost for refusing blocks. Such a volume passes its checks when it is
  * opened again, and every return and loss moves its share of the data.
  */
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 
 const firstPauseMs = 10 * 60_000;
 const maxPauseMs = 24 * 60 * 60_000;

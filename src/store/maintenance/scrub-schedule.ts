@@ -4,12 +4,12 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { allDone } from '../../base/async/promises.ts';
-import { type BlockAddress, decodeAddress, encodeAddress } from '../../base/block-address.ts';
-import { shareOfNamesBefore } from '../../base/block-name.ts';
 import { deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
+import { type BlockAddress, decodeAddress, encodeAddress } from '../../contracts/storage/block-address.ts';
+import { shareOfNamesBefore } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { JobPosition } from '../catalog/job-positions.ts';
 import { type ScrubPosition, scrubPositionCodec } from '../catalog/records/check-positions.ts';
 import type { Comparison } from '../replica/compare-partitions.ts';

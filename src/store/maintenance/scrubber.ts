@@ -5,12 +5,12 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { allDone } from '../../base/async/promises.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
 import { type CopysetError, throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
-import type { Finding } from '../../clients/admin/contract.ts';
+import type { Finding } from '../../contracts/admin/contract.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';
 import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
 import { readRecord, unchanged } from '../catalog/stored.ts';

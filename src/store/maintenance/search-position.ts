@@ -3,7 +3,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
 import { type Clock, isMisdated } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import { sha256 } from '../../base/hash.ts';
+import { sha256 } from '../../base/hash/hash.ts';
 import { dayMs } from '../../base/units.ts';
 import { JobPosition } from '../catalog/job-positions.ts';
 import { type SearchPositionRecord, searchPositionCodec } from '../catalog/records/check-positions.ts';

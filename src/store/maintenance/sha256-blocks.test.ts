@@ -6,13 +6,13 @@ import { type MemoryStorage, startMemoryStorage } from '../../../test/support/me
 import { damage, goodCopies, listBlocks, noHeaders, volumeOf } from '../../../test/support/replicated-blocks.ts';
 import { renameBySha256 } from '../../../test/support/sha256-names.ts';
 import { present } from '../../base/assert.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { nameHashOf } from '../../base/block-name.ts';
 import { concatBytes } from '../../base/bytes.ts';
-import { parseCode } from '../../base/erasure-code.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
 import { seededRandom } from '../../base/random.ts';
 import { KiB } from '../../base/units.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import { nameHashOf } from '../../contracts/storage/block-name.ts';
+import { parseCode } from '../../contracts/storage/erasure-code.ts';
 import { placeBucket } from '../catalog/buckets.ts';
 import { allMoves, moveCodec } from '../catalog/records/move.ts';
 import { scanRecords } from '../catalog/stored.ts';

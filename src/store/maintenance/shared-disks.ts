@@ -2,8 +2,8 @@
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { diskNamesOf } from '../../base/mounts.ts';
+import { diskNamesOf } from '../../base/os/mounts.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { changeManyVolumes, type OpenVolume } from '../replica/change-volumes.ts';
 import { type MachineDisks, planDiskDomains } from '../replica/core/disk-domains.ts';

@@ -3,10 +3,10 @@
  * are left out, because two engines of one kind need not be equally fast.
  */
 
-import { isUrl } from '../../base/config/volume-location.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
-import type { Observations } from '../../clients/admin/early-warnings.ts';
+import type { Observations } from '../../contracts/admin/early-warnings.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { kindOf } from '../catalog/records/volume-entry.ts';
 import { copysetOfPartition } from '../layout/layout.ts';
 import { Outliers, type Subject } from '../replica/core/outliers.ts';

@@ -14,7 +14,7 @@ import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { BackgroundJob, JobRunner, Round } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { dayMs } from '../../base/units.ts';
-import type { UnconfirmedDate } from '../../clients/admin/date-service.ts';
+import type { UnconfirmedDate } from '../../contracts/admin/date-service.ts';
 import { type DateRecord, dateCodec, dateKey } from '../catalog/records/date.ts';
 import { asRead, maxAttempts, readRecord, type Stored } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';

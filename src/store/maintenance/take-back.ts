@@ -5,8 +5,8 @@
  */
 import { deadline } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { registerVolumes, volumesPerChange } from '../replica/change-volumes.ts';
 import { type RegisteredVolume, volumeTimeoutMs } from '../replica/volume-registry.ts';

@@ -9,10 +9,10 @@
 
 import { SlowCalls } from '../../base/async/slow-calls.ts';
 import { deadline } from '../../base/clock.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { type VolumeEntry, volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';
 import { readRecord } from '../catalog/stored.ts';
 import type { ClassLayout } from '../layout/layout.ts';

@@ -5,11 +5,11 @@ import { type MemoryStorage, startMemoryStorage } from '../../../test/support/me
 import { namesOf, partitionsOf, SpreadBlocks } from '../../../test/support/spread-blocks.ts';
 import { beforeQueueReads } from '../../../test/support/watched-queue.ts';
 import { present } from '../../base/assert.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
 import { silentLog } from '../../base/observe/log.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { allVersions } from '../catalog/records/version.ts';
 import { type VolumePosition, volumePositionCodec, volumePositionKey } from '../catalog/records/volume-position.ts';
 import { countQueuedRepairs, enqueueRepairs, scanRepairQueue } from '../catalog/repair-queue.ts';

@@ -14,11 +14,11 @@
  * A volume's position is not recorded while its check is unfinished, so a restart repeats the check.
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import { partitionCount } from '../../base/block-name.ts';
 import { isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { Log } from '../../base/observe/log.ts';
+import { partitionCount } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import {
   isDistrusted,
   type VolumePosition,

@@ -9,7 +9,7 @@ import { Semaphore } from '../../base/async/semaphore.ts';
 import { settlesWithin, systemClock } from '../../base/clock.ts';
 import { throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { hourMs, MiB } from '../../base/units.ts';
-import { isUnwritable, type SystemDiskStatus } from '../../clients/admin/system-disk.ts';
+import { isUnwritable, type SystemDiskStatus } from '../../contracts/admin/system-disk.ts';
 import { type SystemDiskGauge, systemDiskGauge } from '../startup/directory/system-disk.ts';
 import type { OwnMember, SiteFile } from '../startup/site/site-file.ts';
 import {

@@ -4,7 +4,7 @@
  */
 import { equalBytes, hex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { lowestFormatLevel } from '../../base/format-level.ts';
+import { lowestFormatLevel } from '../../contracts/storage/format-level.ts';
 import { migrateRecord } from './records/steps.ts';
 
 type SavedSnapshot = { readonly scope: 'store' | 'catalog'; readonly storeId: string };

@@ -6,10 +6,10 @@ import { earlierRecords, earlierStoreId, keptLines, linesIn, linesOf } from '../
 import { utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { newId, type ProcessId, type StoreId } from '../../base/ids.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { becauseOf } from '../../base/obstacles.ts';
 import { seededRandom, systemRandom } from '../../base/random.ts';
+import { newId, type ProcessId, type StoreId } from '../../contracts/storage/ids.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { lockCatalog } from '../catalog/catalog-lock.ts';
 import { readFormatLevel } from '../catalog/format-level.ts';

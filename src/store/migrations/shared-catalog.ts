@@ -1,7 +1,7 @@
 /** Migrates a catalog that several nodes share. One of them does the work, and the others wait for its lock. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { ProcessId, StoreId } from '../../base/ids.ts';
+import type { ProcessId, StoreId } from '../../contracts/storage/ids.ts';
 import { lockCatalog } from '../catalog/catalog-lock.ts';
 import { defaultLeaseMs } from '../catalog/lease.ts';
 import { LeasedKv } from '../catalog/leased-kv.ts';

@@ -1,11 +1,11 @@
 /** Implements app-lock-contract.ts, and ends expired locks. catalog/app-locks.ts describes the protocol. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { runUrgently } from '../../base/async/current-team.ts';
-import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import type { Clock } from '../../base/clock.ts';
+import { once } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { once } from '../../base/memoize.ts';
+import { runUrgently } from '../../base/teams/current-team.ts';
+import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
 import { acquireLock, expireLocks, listLocks, releaseLock, renewLock } from '../catalog/app-locks.ts';
 import { BucketView } from '../catalog/bucket-view.ts';
 import { isInForce } from '../catalog/fences.ts';

@@ -2,16 +2,16 @@
  * Creates and changes buckets, and lists their content page by page: objects, versions and open uploads.
  */
 
-import { newPublicAccessBlock } from '../../base/acl.ts';
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { currentTeam, serverTeam } from '../../base/async/current-team.ts';
 import { utf8 } from '../../base/bytes.ts';
-import { codeOfClass, isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type BucketId, newId } from '../../base/ids.ts';
-import type { BucketChangeOptions, NotificationRule } from '../../base/notifications.ts';
-import { changedNamespaces, noNamespaces } from '../../clients/hub/format/namespaces.ts';
+import { currentTeam, serverTeam } from '../../base/teams/current-team.ts';
+import { changedNamespaces, noNamespaces } from '../../contracts/hub/namespaces.ts';
+import { newPublicAccessBlock } from '../../contracts/s3/acl.ts';
+import type { BucketChangeOptions, NotificationRule } from '../../contracts/s3/notifications.ts';
+import { codeOfClass, isCodedClass } from '../../contracts/storage/erasure-code.ts';
+import { type BucketId, newId } from '../../contracts/storage/ids.ts';
 import { sharedFields } from '../catalog/bucket-travel.ts';
 import { addBucket, type BucketPlacement, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
 import { changedRules } from '../catalog/checkpoints.ts';

@@ -3,9 +3,9 @@
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { eachInSteps, Steps } from '../../base/async/steps.ts';
 import { concatBytes, equalBytes, hex } from '../../base/bytes.ts';
-import type { ChecksumValue } from '../../base/checksum.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { startHash } from '../../base/hash.ts';
+import { startHash } from '../../base/hash/hash.ts';
+import type { ChecksumValue } from '../../contracts/s3/checksum.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { partCharge, uploadCharge } from '../catalog/charges.ts';
 import { lockLost } from '../catalog/fences.ts';

@@ -2,13 +2,13 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BodyMemory } from '../../base/async/memory-budget.ts';
-import type { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import type { TransferPermits } from '../../base/async/transfer-permits.ts';
-import type { BlockMemory } from '../../base/block-memory.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { KeyRing } from '../../base/encryption/key-ring.ts';
 import type { Transit } from '../../base/encryption/transit.ts';
+import type { BlockMemory } from '../../base/memory/block-memory.ts';
 import type { Random } from '../../base/random.ts';
+import type { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
 import type { MemoryCache } from '../cache/memory-cache.ts';
 import type { BucketView } from '../catalog/bucket-view.ts';
 import type { Lease } from '../catalog/lease.ts';

@@ -8,13 +8,13 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { acquireForBlock, MemoryBudget } from '../../base/async/memory-budget.ts';
 import { unlimitedPermits } from '../../base/async/transfer-permits.ts';
-import { giveAtEnd } from '../../base/block-memory.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
-import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { hex } from '../../base/bytes.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { encryptedBytes } from '../../base/encryption/chunks.ts';
-import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { giveAtEnd } from '../../base/memory/block-memory.ts';
+import { type PooledBuffer, unpooled } from '../../base/streams/byte-source.ts';
+import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
 import { type BucketCall, findBucket } from '../catalog/buckets.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';

@@ -4,8 +4,8 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { PooledBuffer } from '../../base/byte-source.ts';
-import type { BucketIds } from '../../base/ids.ts';
+import type { PooledBuffer } from '../../base/streams/byte-source.ts';
+import type { BucketIds } from '../../contracts/storage/ids.ts';
 import type { ReadPlan } from './read-plan.ts';
 
 export type ForwardedRequest = {

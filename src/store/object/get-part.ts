@@ -5,9 +5,9 @@
  */
 
 import { CopysetError } from '../../base/errors.ts';
-import type { PieceOptions } from '../../base/piece.ts';
 import { partCodec, partKey } from '../catalog/records/part.ts';
 import { readRecord } from '../catalog/stored.ts';
+import type { PieceOptions } from '../replica/piece.ts';
 import type { ObjectContext } from './context.ts';
 import { openContentKey } from './encryption/content-keys.ts';
 import { encryptionInfo } from './encryption/encryption.ts';

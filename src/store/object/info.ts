@@ -1,8 +1,8 @@
 /** Converts catalog records into the objects that the API returns. */
 
+import { memoize } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { isHeaderName, isHeaderText } from '../../base/header-syntax.ts';
-import { memoize } from '../../base/memoize.ts';
+import { isHeaderName, isHeaderText } from '../../base/net/header-syntax.ts';
 import { removesOnlyAtHome } from '../catalog/object-lock.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import type { PartRecord } from '../catalog/records/part.ts';

@@ -1,9 +1,9 @@
 /** Creates the object store, which implements the contract in store.ts. */
 
-import { shareOf } from '../../base/async/fair-shares.ts';
-import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
-import type { CheckpointCalls } from '../../base/checkpoints/contract.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { shareOf } from '../../base/teams/fair-shares.ts';
+import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
+import type { CheckpointCalls } from '../../contracts/checkpoints/contract.ts';
 import { findKeyChain } from '../catalog/access-keys.ts';
 import { findBucket, removeBucket, scanBucketPage } from '../catalog/buckets.ts';
 import { ListingGaps } from '../catalog/listing-gaps.ts';

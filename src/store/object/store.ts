@@ -34,20 +34,20 @@
  * - Conditions of writes are checked when the request arrives and again in the commit.
  */
 
-import type { CannedAcl, ObjectOwnership } from '../../base/acl.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { Requester } from '../../base/async/fair-shares.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
-import type { ByteSource, PooledBuffer } from '../../base/byte-source.ts';
-import type { CheckpointCalls, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
-import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../../base/checksum.ts';
-import type { BucketId, UploadId } from '../../base/ids.ts';
-import type { Attributed, BucketChangeOptions, NotificationRule } from '../../base/notifications.ts';
-import type { ObjectLockSetting, VersionLock } from '../../base/object-lock.ts';
-import type { FilePiece, Piece, PieceOptions } from '../../base/piece.ts';
-import type { HubNamespaces, NamespacesChange } from '../../clients/hub/format/namespaces.ts';
+import type { ByteSource, PooledBuffer } from '../../base/streams/byte-source.ts';
+import type { Requester } from '../../base/teams/fair-shares.ts';
+import type { CheckpointCalls, CheckpointRuleChange } from '../../contracts/checkpoints/contract.ts';
+import type { HubNamespaces, NamespacesChange } from '../../contracts/hub/namespaces.ts';
+import type { CannedAcl, ObjectOwnership } from '../../contracts/s3/acl.ts';
+import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../../contracts/s3/checksum.ts';
+import type { Attributed, BucketChangeOptions, NotificationRule } from '../../contracts/s3/notifications.ts';
+import type { ObjectLockSetting, VersionLock } from '../../contracts/s3/object-lock.ts';
+import type { BucketId, UploadId } from '../../contracts/storage/ids.ts';
 import type { BucketPage } from '../catalog/buckets.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
+import type { FilePiece, Piece, PieceOptions } from '../replica/piece.ts';
 import type { Announced } from './announcement.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
 import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest } from './encryption/encryption.ts';

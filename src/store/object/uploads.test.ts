@@ -1,10 +1,10 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
-import { type ChecksumKind, checksumBytes, type ObjectChecksum, startChecksum } from '../../base/checksum.ts';
 import { steadyClock, systemClock } from '../../base/clock.ts';
 import { seededRandom } from '../../base/random.ts';
 import { dayMs } from '../../base/units.ts';
+import { type ChecksumKind, checksumBytes, type ObjectChecksum, startChecksum } from '../../contracts/s3/checksum.ts';
 import { allFinishedUploads } from '../catalog/records/finished-upload.ts';
 import { allParts, partCodec } from '../catalog/records/part.ts';
 import { collectRecords } from '../catalog/stored.ts';

@@ -2,7 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
-import { newId, type UploadId } from '../../base/ids.ts';
+import { newId, type UploadId } from '../../contracts/storage/ids.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { partCharge } from '../catalog/charges.ts';
 import { planFences } from '../catalog/fences.ts';

@@ -3,11 +3,11 @@
  * each of them. The answer is only a hint: a block that is not reported may still be missing or damaged.
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import type { BlockName } from '../../base/block-name.ts';
 import { deadline } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { ClassLayout } from '../layout/layout.ts';
 import { hasCopies, maxCopiesPerCall } from '../volume/has-copies.ts';
 import { wanted } from './core/wanted.ts';

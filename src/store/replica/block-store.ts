@@ -9,16 +9,16 @@
  * - In a coded class, `write` follows the rules of core/write-set.ts instead. A quorum of k+m waits for all fragments.
  * - `read` resolves with verified bytes or rejects. If a copy is damaged, it uses another one and adds the block to
  *   the repair queue. A file range is verified by its reader, and releasing it with `damaged` queues the repair.
- * - Memory (base/block-memory.ts): `write` borrows the block until it settles, and holds it for the writes that go on.
- *   The caller then gives it back, but must not overwrite it. The caller also gives back the bytes that it has read.
+ * - Memory (base/memory/block-memory.ts): `write` borrows the block until it settles, and holds it for the writes that
+ *   go on. The caller then gives it back, but must not overwrite it. The caller also gives back the bytes that it has
+ *   read.
  * - Errors: `write.not_durable`, `read_only`, `disk.full`, `block.unavailable`.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { ClassId } from '../../base/block-address.ts';
-import type { BlockName } from '../../base/block-name.ts';
-import type { ByteRange } from '../../base/byte-range.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import type { FilePiece, FragmentsPiece, PieceOptions } from '../../base/piece.ts';
+import type { ClassId } from '../../contracts/storage/block-address.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
+import type { ByteRange } from '../../contracts/storage/byte-range.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import type { PlacementGuard } from '../catalog/versions.ts';
 import type { Copyset } from '../layout/layout.ts';
@@ -27,6 +27,7 @@ import type { SealedBlock } from '../volume/stored-form.ts';
 import type { PutOptions } from '../volume/volume.ts';
 import type { Parity } from './coded/parity.ts';
 import type { StoredAt } from './core/listed-block.ts';
+import type { FilePiece, FragmentsPiece, PieceOptions } from './piece.ts';
 import type { TolerantOptions } from './volume-registry.ts';
 
 /** In a coded class, `write` computes the parity unless it comes with the block. Its memory remains the caller's. */

@@ -3,19 +3,19 @@
  * verified by its reader. If no copy is in the page cache, the caller reads the block normally.
  */
 
-import type { BlockAddress } from '../../base/block-address.ts';
-import type { ByteRange } from '../../base/byte-range.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import { toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import type { FilePiece, Outcome } from '../../base/piece.ts';
 import type { Random } from '../../base/random.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import type { ByteRange } from '../../contracts/storage/byte-range.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { isSameCopy } from '../volume/page-cache.ts';
 import { type BlockSource, damaged, type RecentChecksums, readTableNow } from '../volume/read-block.ts';
 import { chunkBytes, chunkRange, chunkSpan, payloadSpan } from '../volume/stored-form.ts';
 import type { FileRangeOptions } from './block-store.ts';
 import type { CodingState } from './coded/coding-state.ts';
+import type { FilePiece, Outcome } from './piece.ts';
 import type { VolumeRegistry } from './volume-registry.ts';
 
 /** The chunks [first, end) of a block that has `of` chunks in total. */

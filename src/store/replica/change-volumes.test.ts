@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
 import { FaultSchedule } from '../../base/fault-schedule.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { readPlacement } from '../catalog/placement.ts';
 import { epochKey, epochValue } from '../catalog/records/layout-entry.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';

@@ -6,7 +6,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { changePlacement, type Placement, readPlacement } from '../catalog/placement.ts';
 import { kindOf, type VolumeEntry, type VolumeState } from '../catalog/records/volume-entry.ts';
 import type { Stored } from '../catalog/stored.ts';

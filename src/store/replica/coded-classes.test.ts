@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { parseCode } from '../../base/erasure-code.ts';
 import { seededRandom } from '../../base/random.ts';
+import { parseCode } from '../../contracts/storage/erasure-code.ts';
 import { readLayout } from '../catalog/placement.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import type { Kv } from '../kv/kv.ts';

@@ -1,7 +1,7 @@
 /** Creates the placement classes of erasure codes. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { ClassId } from '../../base/block-address.ts';
-import { classesPerCode, codedClassId, fragmentCount } from '../../base/erasure-code.ts';
+import type { ClassId } from '../../contracts/storage/block-address.ts';
+import { classesPerCode, codedClassId, fragmentCount } from '../../contracts/storage/erasure-code.ts';
 import type { Kv } from '../kv/kv.ts';
 import { ensureClass, requireRoomForClass } from './change-volumes.ts';
 import { type CodedClass, requireFit } from './core/code-fit.ts';

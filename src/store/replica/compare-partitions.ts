@@ -10,10 +10,10 @@
  * *sources*. A source is listed together with the holders of each partition of which it has extra copies.
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import { partitionCount, partitionOf } from '../../base/block-name.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { RepairEntry } from '../catalog/repair-queue.ts';
 import { type ClassLayout, holdersOfPartition } from '../layout/layout.ts';
 import type { Volume } from '../volume/volume.ts';

@@ -6,14 +6,14 @@ import { newFileVolume, readExtent } from '../../../test/support/file-volumes.ts
 import { forgetPages } from '../../../test/support/forget-pages.ts';
 import { readsAtOnce } from '../../../test/support/reads-at-once.ts';
 import { systemClock } from '../../base/clock.ts';
-import { crc32c } from '../../base/hash.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { readChunks } from '../../base/piece.ts';
+import { crc32c } from '../../base/hash/hash.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { readBlockChunks } from '../volume/read-block.ts';
 import { chunkBytes, encodeHeader, type SealedBlock, sealBlock, storedHeaderBytes } from '../volume/stored-form.ts';
 import type { Volume } from '../volume/volume.ts';
 import { describeCopy, VerifiedPlaces } from './cached-copies.ts';
+import { readChunks } from './piece.ts';
 
 const id = '0123456789abcdef' as VolumeId;
 const payload = seededRandom(1).bytes(4 * chunkBytes + 100);

@@ -9,17 +9,17 @@ import { newFileVolume, readExtent, sentParts } from '../../../test/support/file
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { listBlocks } from '../../../test/support/replicated-blocks.ts';
 import { present } from '../../base/assert.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { BlockMemory } from '../../base/block-memory.ts';
 import { systemClock } from '../../base/clock.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { libc } from '../../base/libc.ts';
-import type { FilePiece } from '../../base/piece.ts';
+import { BlockMemory } from '../../base/memory/block-memory.ts';
+import { libc } from '../../base/os/libc.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { buffersOf } from '../object/send/read-pieces.ts';
 import { readWholeBlock } from '../volume/read-block.ts';
 import { sealNamed } from '../volume/stored-form.ts';
 import type { Volume } from '../volume/volume.ts';
+import type { FilePiece } from './piece.ts';
 
 const content = seededRandom(7).bytes(200_000);
 

@@ -1,9 +1,9 @@
 /** Finds out which copies and fragments exist now, so that core/may-fail.ts can say what may fail. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { ClassId } from '../../base/block-address.ts';
 import { successor } from '../../base/bytes.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
+import type { ClassId } from '../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { allRepairs } from '../catalog/records/repair-entry.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { allVolumePositions, isDistrusted, volumePositionCodec } from '../catalog/records/volume-position.ts';

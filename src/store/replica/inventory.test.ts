@@ -1,10 +1,10 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { nameBlock, partitionOf } from '../../base/block-name.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
-import { codedClassId } from '../../base/erasure-code.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { nameBlock, partitionOf } from '../../contracts/storage/block-name.ts';
+import { codedClassId } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { type SealedBlock, sealBlock } from '../volume/stored-form.ts';

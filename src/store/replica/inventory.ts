@@ -4,11 +4,11 @@
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
-import { addressBefore, type BlockAddress, compareBlocks } from '../../base/block-address.ts';
-import { partitionCount, partitionOf, shareOfNamesBefore } from '../../base/block-name.ts';
 import type { Clock } from '../../base/clock.ts';
-import { isCodedClass } from '../../base/erasure-code.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { addressBefore, type BlockAddress, compareBlocks } from '../../contracts/storage/block-address.ts';
+import { partitionCount, partitionOf, shareOfNamesBefore } from '../../contracts/storage/block-name.ts';
+import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { BlockStat, Volume } from '../volume/volume.ts';
 import { type StoredAt, storedAt } from './core/listed-block.ts';
 import { ReturningVolumes } from './returning-volumes.ts';

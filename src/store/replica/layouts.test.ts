@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
 import { FaultSchedule } from '../../base/fault-schedule.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { layoutKey } from '../catalog/records/layout-entry.ts';
 import { withKvFaults } from '../kv/faults/faulty-kv.ts';
 import type { Kv } from '../kv/kv.ts';

@@ -4,8 +4,8 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
 import { readClasses, readEpoch, readLayout } from '../catalog/placement.ts';
 import { epochValue } from '../catalog/records/layout-entry.ts';
 import type { PlacementGuard } from '../catalog/versions.ts';

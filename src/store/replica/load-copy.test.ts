@@ -9,8 +9,8 @@ import { forgetPages } from '../../../test/support/forget-pages.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { readsAtOnce } from '../../../test/support/reads-at-once.ts';
 import { present } from '../../base/assert.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { scanRepairQueue } from '../catalog/repair-queue.ts';
 import type { Volume } from '../volume/volume.ts';
 

@@ -13,9 +13,9 @@
 import { present } from '../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { allDone } from '../../base/async/promises.ts';
-import { giveAtEnd } from '../../base/block-memory.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { giveAtEnd } from '../../base/memory/block-memory.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { type ClassLayout, copysetOf } from '../layout/layout.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
 import type { Volume } from '../volume/volume.ts';

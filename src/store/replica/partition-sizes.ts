@@ -1,5 +1,5 @@
-import { partitionCount, partitionOf } from '../../base/block-name.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
+import { partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
 import type { BlockInventory, SampleOptions } from './inventory.ts';
 
 /** The size of one copy. */

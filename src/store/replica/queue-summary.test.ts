@@ -1,9 +1,9 @@
 import { expect, test, vi } from 'vitest';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
-import type { BlockName } from '../../base/block-name.ts';
 import { hex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { repairKey } from '../catalog/records/repair-entry.ts';
 import { enqueueRepairs } from '../catalog/repair-queue.ts';
 import { inClasses, mayFail } from './core/may-fail.ts';

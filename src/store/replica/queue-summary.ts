@@ -5,11 +5,11 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import { partitionCount, partitionOf } from '../../base/block-name.ts';
 import { compareBytes, successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
 import { blockOfRepairKey, firstRepairKey, isRepairKey, repairCodec } from '../catalog/records/repair-entry.ts';
 import type { RepairEntry } from '../catalog/repair-queue.ts';
 import type { Change, Entry, Kv, KvStatus, Revision } from '../kv/kv.ts';

@@ -4,12 +4,12 @@
  */
 
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { give } from '../../base/block-memory.ts';
-import type { ByteRange } from '../../base/byte-range.ts';
 import { type Deadline, deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { give } from '../../base/memory/block-memory.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import type { ByteRange } from '../../contracts/storage/byte-range.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Copyset } from '../layout/layout.ts';
 import { loadBlockRange, readBlockChunks, readBlockRange, readStored, readWholeBlock } from '../volume/read-block.ts';
 import type { Volume } from '../volume/volume.ts';

@@ -1,9 +1,9 @@
 /** Reads small blocks from the page cache at once. Handing such a read to another thread costs more than the read. */
 import { present } from '../../base/assert.ts';
-import { isCodedClass } from '../../base/erasure-code.ts';
-import { readChunks } from '../../base/piece.ts';
 import { KiB } from '../../base/units.ts';
+import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
 import type { BlockLocation, BlockStore } from './block-store.ts';
+import { readChunks } from './piece.ts';
 
 const maxResidentBytes = 32 * KiB;
 

@@ -4,11 +4,11 @@
  */
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { give } from '../../base/block-memory.ts';
-import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { give } from '../../base/memory/block-memory.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { type ClassLayout, copysetOf, holdersOf } from '../layout/layout.ts';
 import { hasCopy } from '../volume/has-copies.ts';
 import type { Volume } from '../volume/volume.ts';

@@ -7,12 +7,12 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { allDone } from '../../base/async/promises.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { giveAtEnd } from '../../base/block-memory.ts';
-import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { repairMemory } from '../../base/memory-needs.ts';
+import { giveAtEnd } from '../../base/memory/block-memory.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { repairMemory } from '../../contracts/storage/memory-needs.ts';
 import { type ClassLayout, copysetOf, holdersOf } from '../layout/layout.ts';
 import { readWholeBlock } from '../volume/read-block.ts';
 import { sealNamed } from '../volume/stored-form.ts';

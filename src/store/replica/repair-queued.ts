@@ -6,10 +6,10 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { allDone, eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import { partitionCount, partitionOf } from '../../base/block-name.ts';
-import { codeOfClass, fragmentCount, isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
+import { codeOfClass, fragmentCount, isCodedClass } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { isRepairKey, type RepairRecord, repairCodec } from '../catalog/records/repair-entry.ts';
 import { dequeueRepair, mayBeGarbage, scanRepairsIn, updateRepair } from '../catalog/repair-queue.ts';
 import type { Stored } from '../catalog/stored.ts';

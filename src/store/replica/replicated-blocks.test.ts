@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { copysetNow, putBlock } from '../../../test/support/replicated-blocks.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { readWholeBlock } from '../volume/read-block.ts';
 import { sealNamed } from '../volume/stored-form.ts';
 import type { Volume } from '../volume/volume.ts';

@@ -4,16 +4,15 @@
  */
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { giveAtEnd } from '../../base/block-memory.ts';
-import { type BlockName, partitionOf } from '../../base/block-name.ts';
-import type { ByteRange } from '../../base/byte-range.ts';
 import { deadline } from '../../base/clock.ts';
-import { isCodedClass } from '../../base/erasure-code.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { getOrCreate } from '../../base/memoize.ts';
-import type { FilePiece, FragmentsPiece } from '../../base/piece.ts';
+import { giveAtEnd } from '../../base/memory/block-memory.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import { type BlockName, partitionOf } from '../../contracts/storage/block-name.ts';
+import type { ByteRange } from '../../contracts/storage/byte-range.ts';
+import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import { type ClassLayout, type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
 import type { DeleteToken } from '../volume/delete-gate.ts';
@@ -50,6 +49,7 @@ import { writeCoded } from './coded/write-coded.ts';
 import { type WantedSlot, wanted } from './core/wanted.ts';
 import { isQuorum, startWriteSet } from './core/write-set.ts';
 import type { Layouts } from './layouts.ts';
+import type { FilePiece, FragmentsPiece } from './piece.ts';
 import { leftInPageCache, type ReadRequest, readCopies } from './read-copies.ts';
 import { readOrSalvage } from './salvage.ts';
 import { type TolerantOptions, tryVolume } from './volume-registry.ts';

@@ -7,9 +7,9 @@ import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { newFileVolume } from '../../../test/support/file-volumes.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { present } from '../../base/assert.ts';
-import { BlockMemory } from '../../base/block-memory.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { BlockMemory } from '../../base/memory/block-memory.ts';
 import { MiB } from '../../base/units.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { repairBlock } from './repair-block.ts';
 import { scrubVolume } from './scrub.ts';
 

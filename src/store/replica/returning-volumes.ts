@@ -1,5 +1,5 @@
 /** Finds the volumes that should join a running listing, because they are new, were reopened or are online again. */
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Volume } from '../volume/volume.ts';
 import type { VolumeRegistry } from './volume-registry.ts';
 

@@ -3,12 +3,12 @@
  * work leaves a reserve for the clients. See docs/design/repair.md.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BlockName } from '../../base/block-name.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { getOrCreate } from '../../base/memoize.ts';
 import { becauseOf } from '../../base/obstacles.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { copysetOf } from '../layout/layout.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
 import type { PutOptions, Volume, VolumeUsage } from '../volume/volume.ts';

@@ -3,8 +3,8 @@ import { fragmentOf, startCodedStorage, writeCodedBlock } from '../../../test/su
 import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { goodCopies } from '../../../test/support/replicated-blocks.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
 import { KnownDamage } from '../volume/known-damage.ts';
 import type { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { chunkBytes, storedHeaderBytes } from '../volume/stored-form.ts';

@@ -3,11 +3,11 @@
  * choice of chunks here. The result counts only if it hashes to the block's name.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { type BlockName, hasName } from '../../base/block-name.ts';
-import { type ErasureCode, fragmentCount } from '../../base/erasure-code.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import { type BlockName, hasName } from '../../contracts/storage/block-name.ts';
+import { type ErasureCode, fragmentCount } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { type Chunk, chunkOf, type Remains, readRemains } from '../volume/read-remains.ts';
 import { chunkBytes } from '../volume/stored-form.ts';
 import type { ReadContext } from './cached-copies.ts';

@@ -4,8 +4,8 @@
  * whose first fragment the volume has.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { enqueueRepairs } from '../catalog/repair-queue.ts';
 import type { ClassLayout } from '../layout/layout.ts';
 import { checkCodedBlock } from './coded/check-block.ts';

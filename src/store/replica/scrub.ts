@@ -14,13 +14,13 @@
  */
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { give } from '../../base/block-memory.ts';
-import { type BlockName, partitionCount, partitionOf } from '../../base/block-name.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isMisdated } from '../../base/clock.ts';
 import { type CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { give } from '../../base/memory/block-memory.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import { type BlockName, partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { enqueueRepairs } from '../catalog/repair-queue.ts';
 import { type ClassLayout, copysetOf } from '../layout/layout.ts';
 import { readWholeBlock } from '../volume/read-block.ts';

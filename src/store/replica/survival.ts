@@ -1,8 +1,8 @@
 /** Adds to core/may-fail.ts what a site needs besides its copies: a node that reaches them, and a write quorum. */
 
-import { isUrl } from '../../base/config/volume-location.ts';
-import { isCodedClass } from '../../base/erasure-code.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { Copyset } from '../layout/layout.ts';
 import {
   type DomainOf,

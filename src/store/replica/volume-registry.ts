@@ -4,10 +4,10 @@
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
+import { getOrCreate, memoize } from '../../base/collections/memoize.ts';
 import { type CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
-import { getOrCreate, memoize } from '../../base/memoize.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { kindOf, type VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { isStillReadable } from '../volume/failures.ts';
 import type { Volume } from '../volume/volume.ts';

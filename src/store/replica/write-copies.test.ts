@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { BlockMemory, giveAtEnd } from '../../base/block-memory.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { settlesWithin, systemClock } from '../../base/clock.ts';
 import { FaultSchedule } from '../../base/fault-schedule.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { BlockMemory, giveAtEnd } from '../../base/memory/block-memory.ts';
 import { MiB } from '../../base/units.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { withVolumeFaults } from '../volume/faults/faulty-volume.ts';
 import { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { sealBlock } from '../volume/stored-form.ts';

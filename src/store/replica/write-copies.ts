@@ -1,11 +1,11 @@
 /** Writes one block to all members of its copyset at once. The decisions are in core/write-set.ts. */
 
 import { abortedError } from '../../base/async/abort.ts';
-import { holdDuring } from '../../base/block-memory.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
-import { type ErasureCode, fragmentCount } from '../../base/erasure-code.ts';
 import { CopysetError, type ErrorCode, isCopysetError, toCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { holdDuring } from '../../base/memory/block-memory.ts';
+import { type ErasureCode, fragmentCount } from '../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Copyset } from '../layout/layout.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
 import type { PutOptions } from '../volume/volume.ts';

@@ -7,9 +7,9 @@
  */
 import { connect } from 'node:net';
 import { abortedError } from '../../base/async/abort.ts';
-import { type BlockMemory, give, hold } from '../../base/block-memory.ts';
 import { totalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { type BlockMemory, give, hold } from '../../base/memory/block-memory.ts';
 import { MiB } from '../../base/units.ts';
 import { BlockConnection, type BlockHead } from './blocks/block-connection.ts';
 import type { BlockThreads } from './blocks/block-threads.ts';

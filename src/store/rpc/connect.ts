@@ -1,8 +1,8 @@
 /** The caller's end of rpc.ts over sockets. It opens a session when a call needs one, and again after a failure. */
 import { throwIfAborted } from '../../base/async/abort.ts';
-import { BlockMemory } from '../../base/block-memory.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { BlockMemory } from '../../base/memory/block-memory.ts';
 import { BlockThreads } from './blocks/block-threads.ts';
 import { ClientSession, type ClientSessionOptions } from './client-session.ts';
 import { defaultSilenceMs } from './framed-socket.ts';

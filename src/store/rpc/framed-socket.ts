@@ -4,10 +4,10 @@
  * paused or unreachable, and the connection closes instead of waiting for TCP, whose retries can be minutes apart.
  */
 import type { Socket } from 'node:net';
-import { hold } from '../../base/block-memory.ts';
 import { totalBytes } from '../../base/bytes.ts';
 import { afterTurn, type Clock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import { hold } from '../../base/memory/block-memory.ts';
 import { readInto } from '../../base/socket-handle.ts';
 import { KiB } from '../../base/units.ts';
 import {

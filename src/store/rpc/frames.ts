@@ -9,9 +9,9 @@
  *     body
  */
 
-import { ByteReader, ByteWriter } from '../../base/byte-stream.ts';
 import { asBuffer, copyInto, emptyBytes, totalBytes } from '../../base/bytes.ts';
 import { CopysetError, fromWire, toWire, type WireError } from '../../base/errors.ts';
+import { ByteReader, ByteWriter } from '../../base/streams/byte-stream.ts';
 import { KiB } from '../../base/units.ts';
 import { decodeJson, encodeJson, maxMessageBytes } from './rpc.ts';
 

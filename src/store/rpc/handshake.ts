@@ -7,8 +7,8 @@ import { constants, hkdfSync } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { connect, createSecureContext, TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { CopysetError } from '../../base/errors.ts';
-import { lowestFormatLevel } from '../../base/format-level.ts';
-import { closeOnError } from '../../base/tls-errors.ts';
+import { closeOnError } from '../../base/net/tls-errors.ts';
+import { lowestFormatLevel } from '../../contracts/storage/format-level.ts';
 import { violation } from './frames.ts';
 
 export type VersionRange = { readonly min: number; readonly max: number };

@@ -6,12 +6,12 @@
  *   waiting -> invited -> receiving -> running -> (response or error) -> finished
  */
 import type { Socket } from 'node:net';
-import { blockPageOffset } from '../../base/aligned-memory.ts';
-import { type BlockMemory, give } from '../../base/block-memory.ts';
 import { concatBytes, hex, shortLivedBytes, totalBytes } from '../../base/bytes.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
-import { pageBytes } from '../../base/libc.ts';
+import { blockPageOffset } from '../../base/memory/aligned-memory.ts';
+import { type BlockMemory, give } from '../../base/memory/block-memory.ts';
 import type { Log } from '../../base/observe/log.ts';
+import { pageBytes } from '../../base/os/libc.ts';
 import { systemRandom } from '../../base/random.ts';
 import { MiB } from '../../base/units.ts';
 import { BlockConnection, type BlockHead } from './blocks/block-connection.ts';

@@ -1,9 +1,9 @@
 /** Opens the cache tiers that the option `cache` lists. The URLs are explained in docs/operating/cache.md. */
 import { createSecureContext } from 'node:tls';
-import { readAuthorities } from '../../base/authorities-file.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
 import { utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../base/collections/memoize.ts';
 import {
   type Address,
   address,
@@ -14,10 +14,10 @@ import {
   type ValueType,
 } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { getOrCreate } from '../../base/memoize.ts';
+import { readAuthorities } from '../../base/net/authorities-file.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { CounterSeries, Metrics } from '../../base/observe/metrics/metrics.ts';
-import { readTextFile } from '../../base/text-file.ts';
+import { readTextFile } from '../../base/text/text-file.ts';
 import type { CacheServers } from '../cache/cache-servers.ts';
 import { CacheTier } from '../cache/cache-tier.ts';
 import { MemcachedServers } from '../cache/memcached/memcached-servers.ts';

@@ -1,8 +1,8 @@
 /** A site shows the token of an edge only once, so `copyset dev --edges` keeps it in a file for later starts. */
 import { join } from 'node:path';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
-import { devFleetFolder } from '../../clients/admin/dev-site.ts';
-import type { NewEdge } from '../../clients/admin/edge-service.ts';
+import { devFleetFolder } from '../../contracts/admin/dev-site.ts';
+import type { NewEdge } from '../../contracts/admin/edge-service.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../disk/whole-file.ts';
 import { makeDirectory } from './directory/make-directory.ts';

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import { type Address, address, readValue } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { countDevNodes, countDevSites, devSiteDirectory, devSiteNames } from '../../clients/admin/dev-site.ts';
+import { countDevNodes, countDevSites, devSiteDirectory, devSiteNames } from '../../contracts/admin/dev-site.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../disk/whole-file.ts';
 import { makeDirectory } from './directory/make-directory.ts';

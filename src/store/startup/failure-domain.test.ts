@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { DomainPath, LayoutVolume } from '../layout/layout.ts';
 import { domainOf, refuseOverload, refuseUnbalanced } from './failure-domain.ts';
 

@@ -1,8 +1,8 @@
 /** Determines the failure domain of a new volume, and checks that the domains allow an even distribution of data. */
 
-import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { type DomainPath, domainLevels, type LayoutVolume } from '../layout/layout.ts';
 import { planningInput } from '../layout/planning-input.ts';

@@ -5,7 +5,7 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { type MasterKeys, newMasterKeys, parseMasterKeys, printMasterKeys } from '../../base/encryption/master-keys.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
-import { decodeTextFile } from '../../base/text-file.ts';
+import { decodeTextFile } from '../../base/text/text-file.ts';
 
 const fileName = 'master-key';
 

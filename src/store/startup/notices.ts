@@ -1,7 +1,8 @@
 /** Passes problems that reads and writes find to the background jobs, which start later. */
-import type { BlockAddress } from '../../base/block-address.ts';
+
 import type { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 
 export type BadCopy = { readonly volume: VolumeId; readonly address: BlockAddress; readonly error: CopysetError };
 export type FailedCall = { readonly volume: VolumeId; readonly error: CopysetError };

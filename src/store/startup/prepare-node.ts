@@ -10,9 +10,9 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { retry } from '../../base/async/retry.ts';
 import { type InitialVolumes, placesOf } from '../../base/config/initial-volumes.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { readClasses } from '../catalog/placement.ts';
 import { type StoreEntry, storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec } from '../catalog/records/volume-entry.ts';

@@ -3,12 +3,12 @@
  * store.
  */
 
-import { nameAlgorithm } from '../../base/block-name.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
-import { absoluteLocation, isUrl, shareEngine } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { lowestFormatLevel, requireReleasedLevel } from '../../base/format-level.ts';
+import { nameAlgorithm } from '../../contracts/storage/block-name.ts';
+import { lowestFormatLevel, requireReleasedLevel } from '../../contracts/storage/format-level.ts';
+import { absoluteLocation, isUrl, shareEngine } from '../../contracts/storage/volume-location.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { type StoreEntry, storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';

@@ -3,7 +3,7 @@
 import { resolve } from 'node:path';
 import { utf8 } from '../../base/bytes.ts';
 import { readValue, secretKey } from '../../base/config/value.ts';
-import { readTextFile } from '../../base/text-file.ts';
+import { readTextFile } from '../../base/text/text-file.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../disk/whole-file.ts';
 import { makeDirectory } from './directory/make-directory.ts';

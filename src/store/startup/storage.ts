@@ -2,12 +2,12 @@
 
 import { MemoryBudget } from '../../base/async/memory-budget.ts';
 import { newTransferPermits } from '../../base/async/transfer-permits.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import type { BlockMemory } from '../../base/block-memory.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { BlockMemory } from '../../base/memory/block-memory.ts';
 import type { Random } from '../../base/random.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
 import type { MemoryCache } from '../cache/memory-cache.ts';
 import { BucketView, recordingBucketChanges } from '../catalog/bucket-view.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import type { VolumeId } from '../../base/ids.ts';
 import { GiB } from '../../base/units.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { planLayout } from '../layout/plan-layout.ts';
 import { gainOfReweighing, type MeasuredVolume, reweighVolumes, weighNewVolumes } from './weights.ts';

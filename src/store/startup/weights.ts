@@ -4,8 +4,8 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
-import { configuredCapacityOf, isUrl } from '../../base/config/volume-location.ts';
 import { throwIfBug } from '../../base/errors.ts';
+import { configuredCapacityOf, isUrl } from '../../contracts/storage/volume-location.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import type { ClassLayout } from '../layout/layout.ts';
 import { sharesOf } from '../replica/core/class-shares.ts';

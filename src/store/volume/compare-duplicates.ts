@@ -5,10 +5,10 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { allDone } from '../../base/async/promises.ts';
-import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
-import { giveAtEnd } from '../../base/block-memory.ts';
 import { equalsPieces } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { giveAtEnd } from '../../base/memory/block-memory.ts';
+import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
 import { findDamage, type SealedBlock, toStoredForm, wrongBytes } from './stored-form.ts';
 import type { Volume } from './volume.ts';
 import { wrapVolume } from './wrap-volume.ts';

@@ -1,7 +1,8 @@
 /** Fencing tokens for deletes; volume.ts describes the guarantee. Each open volume has one delete gate. */
-import type { BlockAddress } from '../../base/block-address.ts';
-import { newId } from '../../base/ids.ts';
+
 import { systemRandom } from '../../base/random.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import { newId } from '../../contracts/storage/ids.ts';
 
 /** A token is valid only for the open volume that issued it, and only until that volume is closed. */
 export type DeleteToken = {

@@ -5,7 +5,7 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { StoredRange } from './stored-form.ts';
 
 export type EngineLocation = {

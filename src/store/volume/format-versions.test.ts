@@ -6,13 +6,13 @@ import { crc32 } from 'node:zlib';
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { sha256Name } from '../../../test/support/sha256-names.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { digestOf, nameBlock } from '../../base/block-name.ts';
 import { concatBytes, equalBytes } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
-import { type Crc, sha256, wasmCrc32c } from '../../base/hash.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { type Crc, sha256, wasmCrc32c } from '../../base/hash/hash.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import { digestOf, nameBlock } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { MemoryVolume } from './memory/memory-volume.ts';
 import { readBlockChunks, readBlockRange, readWholeBlock } from './read-block.ts';
 import {

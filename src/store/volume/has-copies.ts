@@ -1,7 +1,7 @@
 /** Asks a volume whether it has copies, without reading them. A copy that is known to be damaged does not count. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
 import type { Volume } from './volume.ts';
 
 export const maxCopiesPerCall = 500;

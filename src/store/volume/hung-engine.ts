@@ -1,8 +1,8 @@
 /** Makes a volume fail its checks while its storage engine answers, but stores no blocks. */
 
-import { holdDuring } from '../../base/block-memory.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import { holdDuring } from '../../base/memory/block-memory.ts';
 import { runAbortable } from '../disk/calls.ts';
 import { Progress } from '../disk/progress.ts';
 import { cannotWrite } from './failures.ts';

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { SimTime } from '../../../test/support/sim-clock.ts';
 import type { Clock } from '../../base/clock.ts';
 import { FaultSchedule } from '../../base/fault-schedule.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { withDiskFaults } from '../disk/faults/faulty-disk.ts';
 import { WatchedDisk } from '../disk/progress.ts';
 import { isStillReadable } from './failures.ts';

@@ -5,10 +5,10 @@
 import { asBuffer, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { lowestFormatLevel, requireReleasedLevel, supportedFormatLevel } from '../../base/format-level.ts';
-import { crc32c } from '../../base/hash.ts';
-import { type Branded, newId, type StoreId, type VolumeId } from '../../base/ids.ts';
+import { crc32c } from '../../base/hash/hash.ts';
 import type { Random } from '../../base/random.ts';
+import { lowestFormatLevel, requireReleasedLevel, supportedFormatLevel } from '../../contracts/storage/format-level.ts';
+import { type Branded, newId, type StoreId, type VolumeId } from '../../contracts/storage/ids.ts';
 
 export type Incarnation = Branded<string, 'Incarnation'>;
 

@@ -9,10 +9,11 @@
  *
  * Findings are only in memory. When a volume opens, they are recalled from the repair queue.
  */
-import { addressKey, type BlockAddress } from '../../base/block-address.ts';
-import { give } from '../../base/block-memory.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
+
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { give } from '../../base/memory/block-memory.ts';
+import { addressKey, type BlockAddress } from '../../contracts/storage/block-address.ts';
 import type { PageCache } from './page-cache.ts';
 import { findDamage, wrongBytes } from './stored-form.ts';
 import type { BlockStat, DamageFinding, Volume } from './volume.ts';

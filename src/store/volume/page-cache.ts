@@ -1,7 +1,7 @@
 /** The optional interface for serving downloads from the page cache (docs/design/reads.md). */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import type { FileSpan } from '../../base/libc.ts';
+import type { FileSpan } from '../../base/os/libc.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
 import type { StoredRange } from './stored-form.ts';
 
 /** A range of a stored block in its file. The file stays open and unchanged until `release` is called, exactly once. */

@@ -1,8 +1,8 @@
 import { describe, expect, test, vi } from 'vitest';
 import { concatBytes } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
-import type { VolumeId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { MemoryVolume } from './memory/memory-volume.ts';
 import { RecentChecksums, readBlockChunks, readBlockRange, readWholeBlock } from './read-block.ts';
 import { chunkBytes, sealBlock, sealNamed, storedHeaderBytes, toStoredForm } from './stored-form.ts';

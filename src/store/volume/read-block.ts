@@ -3,11 +3,11 @@
  * are also checked against their name.
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import { addressKey, type BlockAddress } from '../../base/block-address.ts';
-import { give } from '../../base/block-memory.ts';
-import { BoundedMap } from '../../base/bounded-map.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { digestBytes } from '../../base/hash.ts';
+import { digestBytes } from '../../base/hash/hash.ts';
+import { give } from '../../base/memory/block-memory.ts';
+import { addressKey, type BlockAddress } from '../../contracts/storage/block-address.ts';
 import {
   type BlockChecksums,
   castagnoliMatches,

@@ -1,10 +1,10 @@
 /** Reads what is left of a damaged copy or fragment. The caller must verify whatever it makes of these bytes. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
-import { moveOut } from '../../base/block-memory.ts';
 import { emptyBytes } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { digestBytes } from '../../base/hash.ts';
+import { digestBytes } from '../../base/hash/hash.ts';
+import { moveOut } from '../../base/memory/block-memory.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
 import {
   chunkBytes,
   chunksMatch,

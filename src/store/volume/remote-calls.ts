@@ -4,8 +4,8 @@
 import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import { holdDuring } from '../../base/block-memory.ts';
 import { CopysetError, type ErrorCode, toCopysetError } from '../../base/errors.ts';
+import { holdDuring } from '../../base/memory/block-memory.ts';
 
 export type EngineCallsOptions = {
   /** Names the volume in messages. */

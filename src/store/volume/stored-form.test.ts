@@ -1,10 +1,10 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { nameBlock } from '../../base/block-name.ts';
 import { concatBytes, equalBytes, hex, utf8 } from '../../base/bytes.ts';
-import { blake3, crc32c, sha256 } from '../../base/hash.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { blake3, crc32c, sha256 } from '../../base/hash/hash.ts';
 import { seededRandom } from '../../base/random.ts';
+import { nameBlock } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import {
   chunkBytes,
   chunkSpan,

@@ -14,12 +14,17 @@
  * still uses the digest from the name.
  */
 import { assert } from '../../base/assert.ts';
-import { type BlockAddress, blockAddressBytes, decodeAddress, encodeAddress } from '../../base/block-address.ts';
-import { type BlockName, digestOf, hasName, nameBlock, nameHashOf } from '../../base/block-name.ts';
 import { asBuffer, equalBytes, hex, shortLivedBuffer, totalBytes, writeHex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { crc32, crc32c, digestBytes, sha256 } from '../../base/hash.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { crc32, crc32c, digestBytes, sha256 } from '../../base/hash/hash.ts';
+import {
+  type BlockAddress,
+  blockAddressBytes,
+  decodeAddress,
+  encodeAddress,
+} from '../../contracts/storage/block-address.ts';
+import { type BlockName, digestOf, hasName, nameBlock, nameHashOf } from '../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { takeArrival } from '../rpc/blocks/arrival-checksums.ts';
 
 export const storedHeaderBytes = 128;

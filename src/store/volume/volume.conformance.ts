@@ -2,12 +2,12 @@
 
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
-import { addressKey, type BlockAddress, compareAddresses } from '../../base/block-address.ts';
-import { BlockMemory, give } from '../../base/block-memory.ts';
-import { nameOfDigest, partitionOf } from '../../base/block-name.ts';
 import { copyInto, equalBytes } from '../../base/bytes.ts';
 import { afterTurn, systemClock } from '../../base/clock.ts';
+import { BlockMemory, give } from '../../base/memory/block-memory.ts';
 import { pick, seededRandom } from '../../base/random.ts';
+import { addressKey, type BlockAddress, compareAddresses } from '../../contracts/storage/block-address.ts';
+import { nameOfDigest, partitionOf } from '../../contracts/storage/block-name.ts';
 import { comparingDuplicates } from './compare-duplicates.ts';
 import { DeleteGate, type DeleteToken } from './delete-gate.ts';
 import { hasCopies } from './has-copies.ts';

@@ -21,9 +21,9 @@
  * - Order: `list` returns blocks in ascending address order, including all that were durable when it was called. Blocks
  *   that are put or deleted meanwhile may or may not be included.
  * - Ownership: `put` borrows the block until it settles, and the caller may then give its memory back
- *   (base/block-memory.ts). If the write continues after an abort or a timeout, the volume holds the payload until it
- *   has really ended. So the bytes of a block must never be overwritten in any other way. The bytes that `read` returns
- *   belong to the caller, who gives them back. A read that fails gives back what it has taken.
+ *   (base/memory/block-memory.ts). If the write continues after an abort or a timeout, the volume holds the payload
+ *   until it has really ended. So the bytes of a block must never be overwritten in any other way. The bytes that
+ *   `read` returns belong to the caller, who gives them back. A read that fails gives back what it has taken.
  * - Errors: `disk.full` (reads and deletes still work), `disk.io`, `block.missing`, `block.damaged` (the device cannot
  *   read the copy, or the volume would not find it after a restart), `volume.gone` (the path is missing or belongs to
  *   another volume), `volume.retired` (a sync failed, so puts are rejected until the volume is emptied, and listed
@@ -34,9 +34,9 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BlockAddress } from '../../base/block-address.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import type { BlockAddress } from '../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { DeleteToken } from './delete-gate.ts';
 import type { EngineLocation } from './direct-reader.ts';
 import type { MarkFile } from './mark-file.ts';

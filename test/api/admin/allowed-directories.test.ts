@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type AdminClient, connectAdmin } from '../../../src/clients/admin/client.ts';
-import { operationNames, operationOf } from '../../../src/clients/admin/operations.ts';
+import { operationNames, operationOf } from '../../../src/contracts/admin/operations.ts';
 import { type Server, startServer } from '../../../src/server/library/index.ts';
 import { HttpBrowser } from '../console/http-browser.ts';
 

@@ -1,7 +1,7 @@
 /** Every code of `status` needs a test that causes the problem, applies the remedy, and sees the problem end. */
 import { globSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { issueCodes } from '../../../src/clients/admin/issue-codes.ts';
+import { issueCodes } from '../../../src/contracts/admin/issue-codes.ts';
 import { root } from '../../../tools/process.ts';
 
 const tests = globSync('{src,test}/**/*.test.ts', { cwd: root }).map((path) => readFileSync(root + path, 'utf8'));

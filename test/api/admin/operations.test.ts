@@ -3,7 +3,7 @@
  * the table of operations and take their input from the OpenAPI document, so a new operation is covered at once.
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { type OperationName, operationNames, operationOf } from '../../../src/clients/admin/operations.ts';
+import { type OperationName, operationNames, operationOf } from '../../../src/contracts/admin/operations.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { type RemoteStore, send, sign, startRemoteStore } from './remote-store.ts';
 

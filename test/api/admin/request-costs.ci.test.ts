@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import type { BucketId } from '../../../src/base/ids.ts';
+import type { BucketId } from '../../../src/contracts/storage/ids.ts';
 import { type Server, startServer } from '../../../src/server/library/index.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { bucketCodec, bucketKey } from '../../../src/store/catalog/records/bucket.ts';

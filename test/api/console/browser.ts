@@ -18,7 +18,7 @@ import { type Browser, chromium, type Page } from 'playwright-core';
 import { afterAll, beforeAll, expect } from 'vitest';
 import { buildConsole } from '../../../console/build.ts';
 import type { AdminClient } from '../../../src/clients/admin/client.ts';
-import { consolePaths } from '../../../src/clients/admin/console-contract.ts';
+import { consolePaths } from '../../../src/contracts/admin/console-contract.ts';
 
 export type Key = { readonly accessKeyId: string; readonly secretAccessKey: string };
 

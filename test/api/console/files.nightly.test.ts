@@ -8,7 +8,7 @@ import { Pages } from '../../../src/api/console/pages.ts';
 import { visitOf } from '../../../src/api/console/visit.ts';
 import { TrustedProxies } from '../../../src/api/s3/trusted-proxies.ts';
 import { systemRandom } from '../../../src/base/random.ts';
-import { statusOf } from '../../../src/clients/admin/wire.ts';
+import { statusOf } from '../../../src/contracts/admin/wire.ts';
 import { HttpBrowser } from './http-browser.ts';
 
 test('the page has a new nonce each time, assets are compressed and cached, and no other file is served', async () => {

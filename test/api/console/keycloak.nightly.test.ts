@@ -3,7 +3,7 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { decodeProtectedHeader } from 'jose';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { consolePaths } from '../../../src/clients/admin/console-contract.ts';
+import { consolePaths } from '../../../src/contracts/admin/console-contract.ts';
 import { freePort } from '../../../tools/engines/child.ts';
 import { installKeycloak, type RunningKeycloak, startKeycloak } from '../../../tools/engines/keycloak.ts';
 import { TestSite } from '../../support/joined-sites.ts';

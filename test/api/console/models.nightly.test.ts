@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { text } from 'node:stream/consumers';
 import { describe, expect, test } from 'vitest';
-import { repositoryKey, revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
+import { repositoryKey, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { lines, Uploader } from '../../features/hub/uploader.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { needsBrowser, noBrowser, useBrowser } from './browser.ts';

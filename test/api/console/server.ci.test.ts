@@ -1,6 +1,6 @@
 /** The server of the web console on one machine, without TLS. Its trusted proxy lets tests choose their address. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import type { Permission, Session, ShareLink } from '../../../src/clients/admin/console-contract.ts';
+import type { Permission, Session, ShareLink } from '../../../src/contracts/admin/console-contract.ts';
 import { type Server, startServer } from '../../../src/server/library/index.ts';
 import '../../../src/server/start.ts';
 import { policy } from '../admin/remote-store.ts';

@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { consolePaths } from '../../../src/clients/admin/console-contract.ts';
+import { consolePaths } from '../../../src/contracts/admin/console-contract.ts';
 import { freePort } from '../../../tools/engines/child.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { TestProvider } from '../../support/openid-provider.ts';

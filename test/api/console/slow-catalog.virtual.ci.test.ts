@@ -1,6 +1,6 @@
 /** Sessions and links of the console while the catalog does not answer. */
 import { expect, test } from 'vitest';
-import type { Session } from '../../../src/clients/admin/console-contract.ts';
+import type { Session } from '../../../src/contracts/admin/console-contract.ts';
 import { machinesOf, type SiteNode, startSite } from '../../support/machine-sites.ts';
 import { VirtualNetwork } from '../../virtual/stories/network.ts';
 import { HttpBrowser } from './http-browser.ts';

@@ -2,7 +2,7 @@
 import { chmod, mkdir, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import type { Session } from '../../../src/clients/admin/console-contract.ts';
+import type { Session } from '../../../src/contracts/admin/console-contract.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { HttpBrowser } from '../console/http-browser.ts';
 

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
-import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../../src/contracts/s3/sigv4/canonical.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { proxyNames, RunningProxy, startUpstream, whyNoProxies } from '../../project/deploy/proxy.ts';
 import { S3Client } from '../../support/client.ts';

@@ -3,7 +3,7 @@ import { readdir } from 'node:fs/promises';
 import { expect, test } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import { KiB, MiB } from '../../../src/base/units.ts';
-import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../../src/contracts/s3/sigv4/canonical.ts';
 import { whenReady } from '../../support/dev-process.ts';
 import { startOnDisks, whyNoPrivateDisks } from '../../support/private-disks.ts';
 import { RawConnection } from '../../support/raw-http.ts';

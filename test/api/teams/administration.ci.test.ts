@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { AwsClient } from 'aws4fetch';
 import { afterAll, describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
-import { makeToken } from '../../../src/clients/hub/format/tokens.ts';
+import { makeToken } from '../../../src/contracts/hub/tokens.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { runCommand, runWithText } from '../../support/run-command.ts';
 import { policy as policyOf } from '../admin/remote-store.ts';

@@ -1,9 +1,9 @@
 /** The work that one team has configured must hold up neither the thread nor the background work of other teams. */
 import { expect, test } from 'vitest';
-import { currentTeam, runForTeam } from '../../../src/base/async/current-team.ts';
 import { type Clock, systemClock } from '../../../src/base/clock.ts';
 import { JobRunner } from '../../../src/base/jobs/runner.ts';
 import { silentLog } from '../../../src/base/observe/log.ts';
+import { currentTeam, runForTeam } from '../../../src/base/teams/current-team.ts';
 import { Notifier } from '../../../src/features/events/notifier.ts';
 import { trimQueue } from '../../../src/features/events/queues.ts';
 import { changeBucket, scanBucketPage } from '../../../src/store/catalog/buckets.ts';

@@ -1,8 +1,8 @@
 /** The job that ends locks does not wait behind a team's work, so the team's renewals must not either. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { runForTeam } from '../../../src/base/async/current-team.ts';
 import { Steps } from '../../../src/base/async/steps.ts';
+import { runForTeam } from '../../../src/base/teams/current-team.ts';
 import { MiB } from '../../../src/base/units.ts';
 import { CommitQueue } from '../../../src/store/kv/commit-queue.ts';
 import { type Kv, withCommit } from '../../../src/store/kv/kv.ts';

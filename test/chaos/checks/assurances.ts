@@ -1,7 +1,7 @@
 /** When a watermark or a backup covers an object, these checks read it there. */
 import { readFile } from 'node:fs/promises';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import type { BucketReplicationStatus, LinkStatus } from '../../../src/clients/admin/replication-status.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { BucketReplicationStatus, LinkStatus } from '../../../src/contracts/admin/replication-status.ts';
 import { labelOf, look, tagsQuery } from '../clients/overwrites.ts';
 import { contentOf } from '../clients/session.ts';
 import type { Node } from '../deployment/node.ts';

@@ -2,8 +2,8 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pick, type Random } from '../../../src/base/random.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import { linksOf } from '../../../src/clients/admin/replication-status.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import { linksOf } from '../../../src/contracts/admin/replication-status.ts';
 import { sessionAtEdge } from '../clients/edge.ts';
 import type { Tenant } from '../clients/endpoints.ts';
 import { readRegister } from '../clients/exclusion.ts';

@@ -5,9 +5,9 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { crc32 } from 'node:zlib';
-import { type BlockAddress, decodeAddress } from '../../../src/base/block-address.ts';
-import { codeOfClass } from '../../../src/base/erasure-code.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import { type BlockAddress, decodeAddress } from '../../../src/contracts/storage/block-address.ts';
+import { codeOfClass } from '../../../src/contracts/storage/erasure-code.ts';
 import type { Incarnation } from '../../../src/store/volume/identity.ts';
 import {
   decodeFrameHeader,

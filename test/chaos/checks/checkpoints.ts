@@ -7,8 +7,8 @@
  * A file that is missing is recorded like any other read, so that judge.ts applies the usual excuses and no others.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LatestCheckpoint } from '../../../src/base/checkpoints/contract.ts';
 import { pick, type Random } from '../../../src/base/random.ts';
+import type { LatestCheckpoint } from '../../../src/contracts/checkpoints/contract.ts';
 import type { Session } from '../clients/session.ts';
 import { checkpointRule } from '../deployment/tenants.ts';
 import { now } from '../timeline.ts';

@@ -1,7 +1,7 @@
 /** Compares what `status` says about machines, clocks and copies with what the test knows. */
 
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import { linksOf } from '../../../src/clients/admin/replication-status.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import { linksOf } from '../../../src/contracts/admin/replication-status.ts';
 import { isWhole } from '../../support/whole.ts';
 import type { Node } from '../deployment/node.ts';
 import { isRunning } from '../faults/fault.ts';

@@ -1,5 +1,5 @@
 /** At the end, all sites must have the same versions and settings, and must have kept both sides of each conflict. */
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { listAll } from '../clients/listings.ts';
 import type { Session } from '../clients/session.ts';
 import type { Node } from '../deployment/node.ts';

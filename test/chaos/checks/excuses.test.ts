@@ -1,8 +1,8 @@
 /** Each test shows a request that a limit covers, and its nearest neighbors that it does not. */
 import { expect, test } from 'vitest';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import type { FailoverStep } from '../../../src/clients/admin/failover-service.ts';
-import type { BucketReplicationStatus, TakeOver } from '../../../src/clients/admin/replication-status.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { FailoverStep } from '../../../src/contracts/admin/failover-service.ts';
+import type { BucketReplicationStatus, TakeOver } from '../../../src/contracts/admin/replication-status.ts';
 import { now } from '../timeline.ts';
 import { trueTimeOf, wasClockWrong } from './clocks.ts';
 import { excuseMove, excuseRemoval, excuseReturns, excuseSiteRestore, noteRoles } from './excuses.ts';

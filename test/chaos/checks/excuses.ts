@@ -1,8 +1,8 @@
 /** Says to which requests a limit applies after a fault or a command. It does no I/O. */
 import { dayMs, hourMs } from '../../../src/base/units.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import type { FailoverStep } from '../../../src/clients/admin/failover-service.ts';
-import type { BucketReplicationStatus, LinkStatus } from '../../../src/clients/admin/replication-status.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { FailoverStep } from '../../../src/contracts/admin/failover-service.ts';
+import type { BucketReplicationStatus, LinkStatus } from '../../../src/contracts/admin/replication-status.ts';
 import type { CommandResult, Host } from '../backends/backend.ts';
 import type { BucketPlan } from '../deployment/plan.ts';
 import { now } from '../timeline.ts';

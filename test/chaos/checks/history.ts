@@ -1,6 +1,6 @@
 /** Records the clients' requests and results. judge.ts decides at the end of a run whether the promises allow them. */
 
-import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
+import type { BucketReplicationStatus } from '../../../src/contracts/admin/replication-status.ts';
 import type { Operation } from '../../store/linearizability/checker.ts';
 import { Decks } from '../clients/deck.ts';
 import type { Tenant } from '../clients/endpoints.ts';

@@ -1,5 +1,5 @@
 /** The only reasons for which the checks accept a loss. A test verifies that each page still has its sentence. */
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 
 /**
  * - `stale reads`: a client or an assurance may miss the request, but the final audit must find it.

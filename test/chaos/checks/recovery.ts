@@ -6,9 +6,9 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import type { Issue, Remedy } from '../../../src/clients/admin/issues.ts';
-import { linksOf } from '../../../src/clients/admin/replication-status.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { Issue, Remedy } from '../../../src/contracts/admin/issues.ts';
+import { linksOf } from '../../../src/contracts/admin/replication-status.ts';
 import { isWhole } from '../../support/whole.ts';
 import type { CommandResult } from '../backends/backend.ts';
 import { type Node, unfinishedChange } from '../deployment/node.ts';

@@ -4,10 +4,10 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseCode } from '../../../src/base/erasure-code.ts';
 import { isCopysetError } from '../../../src/base/errors.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import type { BlockCopies } from '../../../src/clients/admin/object-data.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { BlockCopies } from '../../../src/contracts/admin/object-data.ts';
+import { parseCode } from '../../../src/contracts/storage/erasure-code.ts';
 import { isWhole } from '../../support/whole.ts';
 import { askSite, domainOf, type Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';

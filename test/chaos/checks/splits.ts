@@ -1,6 +1,6 @@
 /** Many limits apply only until a site has heard of a change, or has caught up. This file ends their excuses. */
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { BucketReplicationStatus } from '../../../src/contracts/admin/replication-status.ts';
 import type { Node } from '../deployment/node.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';

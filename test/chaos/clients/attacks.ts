@@ -6,7 +6,7 @@ import { hash } from 'node:crypto';
 import * as v from 'valibot';
 import type { AnyOperation } from '../../../src/api/s3/operation.ts';
 import { operations } from '../../../src/api/s3/operations/operations.ts';
-import { type OperationName, operationNames, operationOf } from '../../../src/clients/admin/operations.ts';
+import { type OperationName, operationNames, operationOf } from '../../../src/contracts/admin/operations.ts';
 import { routes } from '../../../src/features/hub/routes.ts';
 import type { S3Answer } from '../../support/client.ts';
 import type { StoredObject } from '../checks/history.ts';

@@ -3,8 +3,8 @@
  * are not among the objects of the history, and checks/checkpoints.ts looks after them.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { CommitResult } from '../../../src/base/checkpoints/contract.ts';
 import { pick, type Random } from '../../../src/base/random.ts';
+import type { CommitResult } from '../../../src/contracts/checkpoints/contract.ts';
 import type { SavedCheckpoint, StoredObject } from '../checks/history.ts';
 import { checkpointRule } from '../deployment/tenants.ts';
 import { now } from '../timeline.ts';

@@ -1,5 +1,5 @@
 /** The ways in which a client can prove who it is, besides a signature in a header. */
-import { makeToken } from '../../../src/clients/hub/format/tokens.ts';
+import { makeToken } from '../../../src/contracts/hub/tokens.ts';
 import type { Ask } from '../../support/client.ts';
 import { presign, presignV2, sign } from '../../support/s3-signer.ts';
 import type { Endpoint, Tenant } from './endpoints.ts';

@@ -1,6 +1,7 @@
 /** Adds erasure coding to a plan: more disks for each site that has disks, and a code for most of its buckets. */
-import { allCodes, codeFits, printCode } from '../../../src/base/erasure-code.ts';
+
 import { pick, type Random } from '../../../src/base/random.ts';
+import { allCodes, codeFits, printCode } from '../../../src/contracts/storage/erasure-code.ts';
 import { chance, type DeploymentPlan, localBucketOf, planDisk, type SitePlan } from './plan.ts';
 
 /** The codes that the site can hold with its initial disks, such as `4+2`. */

@@ -1,7 +1,7 @@
 /** Installs and starts the machines of a plan. setup.ts then connects the sites and creates the buckets. */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { makeToken } from '../../../src/clients/hub/format/tokens.ts';
+import { makeToken } from '../../../src/contracts/hub/tokens.ts';
 import { volumesIn } from '../../support/remote-volumes.ts';
 import { runHere } from '../../support/run-command.ts';
 import { SlowLink } from '../../support/slow-link.ts';

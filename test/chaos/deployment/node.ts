@@ -1,6 +1,6 @@
 /** A Copyset server on its machine, as an operator and a client reach it. */
 import { type AdminClient, connectAdmin } from '../../../src/clients/admin/client.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { type CommandResult, configFile, type Host, systemDisk } from '../backends/backend.ts';
 
 export class Node {

@@ -1,8 +1,8 @@
 /** Observes the background jobs from outside, so that a fault can last until they have met it. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
-import { linksOf } from '../../../src/clients/admin/replication-status.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import { linksOf } from '../../../src/contracts/admin/replication-status.ts';
 import { findText } from '../../support/client.ts';
 import { sessionAt } from '../checks/reader.ts';
 import { documentOf } from '../clients/session.ts';

@@ -5,7 +5,7 @@
 import { readdir } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick } from '../../../src/base/random.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { type Host, partition, type Server, systemDisk } from '../backends/backend.ts';
 import { excuseSiteRestore } from '../checks/excuses.ts';
 import { etcdIdentity, installEtcd, installPostgres } from '../deployment/databases.ts';

@@ -1,7 +1,7 @@
 /** Helpers for the faults that strike a site while it is safe, and expect it to go on serving. */
 
 import { pick, type Random, shuffled } from '../../../src/base/random.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { isWhole } from '../../support/whole.ts';
 import { type DiskVolume, volumesOnDisks } from '../checks/census.ts';
 import { insist, objectsOf, sessionAt } from '../checks/reader.ts';

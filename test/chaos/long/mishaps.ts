@@ -1,7 +1,7 @@
 /** The faults and failovers of the long run, in the order in which they repeat. None kills the spared node. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random } from '../../../src/base/random.ts';
-import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
+import type { BucketReplicationStatus } from '../../../src/contracts/admin/replication-status.ts';
 import type { Host } from '../backends/backend.ts';
 import { insist } from '../checks/reader.ts';
 import { isRefusedForUploads } from '../checks/recovery.ts';

@@ -1,7 +1,7 @@
 /** The operator follows the advice of `status`. */
 import { rm } from 'node:fs/promises';
 import { type Random, shuffled } from '../../../src/base/random.ts';
-import type { Issue, Remedy } from '../../../src/clients/admin/issues.ts';
+import type { Issue, Remedy } from '../../../src/contracts/admin/issues.ts';
 import { type CommandResult, systemDisk } from '../backends/backend.ts';
 import { addDisk, askSite } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';

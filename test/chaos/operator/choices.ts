@@ -1,7 +1,7 @@
 /** Random arguments for a command on one node. They name things that exist somewhere, but often not the right ones. */
 import { mkdirSync } from 'node:fs';
 import { pick, type Random } from '../../../src/base/random.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { folders } from '../clients/objects.ts';
 import { fittingCodes } from '../deployment/codes.ts';
 import { addDisk } from '../deployment/deployment.ts';

@@ -7,7 +7,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { Random } from '../../../src/base/random.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import type { Ask, S3Answer } from '../../support/client.ts';
 import { isWhole } from '../../support/whole.ts';
 import type { CommandResult } from '../backends/backend.ts';

@@ -4,8 +4,8 @@ import { createCipheriv, hash } from 'node:crypto';
 import { mkdir, readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { isImportRecord } from '../../../src/cli/import/import-record.ts';
-import type { NewBucket } from '../../../src/clients/admin/contract.ts';
-import type { BlockCopies } from '../../../src/clients/admin/object-data.ts';
+import type { NewBucket } from '../../../src/contracts/admin/contract.ts';
+import type { BlockCopies } from '../../../src/contracts/admin/object-data.ts';
 import { findText } from '../../support/client.ts';
 import { check, checkEqual, type Desk, uniqueName } from './desk.ts';
 

@@ -1,5 +1,5 @@
 /** Sets up the cases about sites. The second site is a guest, so the tenants' buckets need no excuse. */
-import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
+import type { BucketReplicationStatus } from '../../../src/contracts/admin/replication-status.ts';
 import { now } from '../timeline.ts';
 import { check, type Desk, isSince } from './desk.ts';
 import { checkFixture, type Files, type Fixture, newFiles, newFixture, putFiles } from './fixtures.ts';

@@ -1,7 +1,7 @@
 /** Runs a case of a command, judges how it has ended, and tidies up. */
 
 import { type Random, shuffled } from '../../../src/base/random.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { recover } from '../checks/recovery.ts';
 import type { Node } from '../deployment/node.ts';
 import { isRunning, untilNoticed } from '../faults/fault.ts';

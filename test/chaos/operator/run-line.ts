@@ -1,6 +1,6 @@
 /** Runs a command line on a node, and records which documented limits apply from then on. */
 
-import type { FailoverStep } from '../../../src/clients/admin/failover-service.ts';
+import type { FailoverStep } from '../../../src/contracts/admin/failover-service.ts';
 import type { CommandResult } from '../backends/backend.ts';
 import { excuseMove, excuseRemoval, excuseReturns } from '../checks/excuses.ts';
 import type { Node } from '../deployment/node.ts';

@@ -1,6 +1,6 @@
 /** Follows the snapshots of a site. Pruning must keep exactly what the guide says, and each one must be restorable. */
 import { dayMs, hourMs } from '../../../src/base/units.ts';
-import type { SnapshotList, SnapshotStatus } from '../../../src/clients/admin/backup-service.ts';
+import type { SnapshotList, SnapshotStatus } from '../../../src/contracts/admin/backup-service.ts';
 import { adminCall, command, eventually, readyNode, Unavailable } from '../checks/deferred.ts';
 import type { StoredObject } from '../checks/history.ts';
 import { insist, objectsOf, sessionAt } from '../checks/reader.ts';

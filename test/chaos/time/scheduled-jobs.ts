@@ -1,6 +1,6 @@
 /** The work that a healthy site must do by itself as the days pass. The periods are those that the guides state. */
 import { dayMs, hourMs, MiB } from '../../../src/base/units.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { eventually, readyNode, Unavailable } from '../checks/deferred.ts';
 import type { Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';

@@ -9,7 +9,7 @@ import { MiB } from '../../../src/base/units.ts';
 import { type DataLocation, type Holder, locateDataSet } from '../../../src/cli/scheduling/data-set.ts';
 import type { ShardPlan } from '../../../src/cli/scheduling/shard-plan.ts';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
-import type { LocalityService } from '../../../src/clients/admin/locality-service.ts';
+import type { LocalityService } from '../../../src/contracts/admin/locality-service.ts';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { policy, startRemoteStore } from '../../api/admin/remote-store.ts';
 import { waiting, withEtcd } from '../../store/cluster/operated-site.ts';

@@ -5,7 +5,7 @@ import { systemClock } from '../../../src/base/clock.ts';
 import { createLog } from '../../../src/base/observe/log.ts';
 import { scoreMachines, startExtender } from '../../../src/cli/scheduling/extender.ts';
 import { cacheLimits, LocationCache } from '../../../src/cli/scheduling/location-cache.ts';
-import type { LocalityService } from '../../../src/clients/admin/locality-service.ts';
+import type { LocalityService } from '../../../src/contracts/admin/locality-service.ts';
 import { type Server, startServer } from '../../../src/server/library/start-server.ts';
 import { S3Client } from '../../support/client.ts';
 import { SimTime } from '../../support/sim-clock.ts';

@@ -5,9 +5,9 @@
 
 import { expect, test, vi } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
-import { lowestFormatLevel } from '../../../src/base/format-level.ts';
-import type { BucketId, StoreId } from '../../../src/base/ids.ts';
 import { seededRandom } from '../../../src/base/random.ts';
+import { lowestFormatLevel } from '../../../src/contracts/storage/format-level.ts';
+import type { BucketId, StoreId } from '../../../src/contracts/storage/ids.ts';
 import { startServer } from '../../../src/server/library/start-server.ts';
 import { acquireLock } from '../../../src/store/catalog/app-locks.ts';
 import { addBucket } from '../../../src/store/catalog/buckets.ts';

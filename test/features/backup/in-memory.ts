@@ -6,7 +6,7 @@ import { onTestFinished } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { hex, utf8 } from '../../../src/base/bytes.ts';
 import { systemClock } from '../../../src/base/clock.ts';
-import { sha256 } from '../../../src/base/hash.ts';
+import { sha256 } from '../../../src/base/hash/hash.ts';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
 import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
 import { directoryFiles } from '../../../src/features/backup/drivers/directory.ts';

@@ -1,8 +1,8 @@
 /** Backups that meet lost packs, full repositories and unusual objects. */
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import { partitionCount } from '../../../src/base/block-name.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
+import { partitionCount } from '../../../src/contracts/storage/block-name.ts';
 import { pruneCopy } from '../../../src/features/backup/catalog-copy/prune-copy.ts';
 import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
 import type { RepositoryFiles } from '../../../src/features/backup/repository-files.ts';

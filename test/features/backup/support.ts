@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
-import type { BackupResult } from '../../../src/clients/admin/backup-service.ts';
+import type { BackupResult } from '../../../src/contracts/admin/backup-service.ts';
 import type { S3Client } from '../../support/client.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { runCommand } from '../../support/run-command.ts';

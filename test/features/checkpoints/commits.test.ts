@@ -1,8 +1,8 @@
 /** What a commit records and refuses, and the table by which `latest` answers. */
 import { expect, test } from 'vitest';
-import type { BlockName } from '../../../src/base/block-name.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
-import { commitKey } from '../../../src/base/checkpoints/commit-keys.ts';
+import { commitKey } from '../../../src/contracts/checkpoints/commit-keys.ts';
+import type { BlockName } from '../../../src/contracts/storage/block-name.ts';
 import { choose } from '../../../src/features/checkpoints/latest.ts';
 import { RunReader } from '../../../src/features/checkpoints/run-reader.ts';
 import { changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';

@@ -1,8 +1,8 @@
 /** Lifecycle rules leave committed checkpoints to the rules for checkpoints. */
 import { expect, test } from 'vitest';
-import { commitKey, markKey } from '../../../src/base/checkpoints/commit-keys.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { dayMs } from '../../../src/base/units.ts';
+import { commitKey, markKey } from '../../../src/contracts/checkpoints/commit-keys.ts';
 import { lifecycleOf, passesOf } from '../../support/lifecycle.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
 import { filesOf, putFiles, saveSteps } from './support.ts';

@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest';
-import type { BlockName } from '../../../src/base/block-name.ts';
-import { commitKey, markKey } from '../../../src/base/checkpoints/commit-keys.ts';
-import type { CheckpointRule } from '../../../src/base/checkpoints/contract.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
 import { silentLog } from '../../../src/base/observe/log.ts';
 import { dayMs } from '../../../src/base/units.ts';
 import { describeCheckpointRules } from '../../../src/clients/terminal/describe-checkpoint-rules.ts';
+import { commitKey, markKey } from '../../../src/contracts/checkpoints/commit-keys.ts';
+import type { CheckpointRule } from '../../../src/contracts/checkpoints/contract.ts';
+import type { BlockName } from '../../../src/contracts/storage/block-name.ts';
 import { checkpointHealth } from '../../../src/features/checkpoints/health.ts';
 import { CheckpointPasses } from '../../../src/features/checkpoints/passes.ts';
 import { readabilityCheck } from '../../../src/features/checkpoints/readable.ts';

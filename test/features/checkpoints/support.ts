@@ -1,6 +1,7 @@
 /** Saves, commits and prunes checkpoints in the bucket `runs`, for tests that call the object API. */
-import type { CheckpointRule } from '../../../src/base/checkpoints/contract.ts';
+
 import { createLog } from '../../../src/base/observe/log.ts';
+import type { CheckpointRule } from '../../../src/contracts/checkpoints/contract.ts';
 import { CheckpointPasses } from '../../../src/features/checkpoints/passes.ts';
 import type { ObjectContext } from '../../../src/store/object/context.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';

@@ -1,8 +1,8 @@
 /** The members of a fleet as whole servers. shared-cache.test.ts has their reactions to faults. */
 import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
-import { nameBlock } from '../../../src/base/block-name.ts';
 import { MiB } from '../../../src/base/units.ts';
+import { nameBlock } from '../../../src/contracts/storage/block-name.ts';
 import { memberKeyOf } from '../../../src/features/edge/fleet/membership.ts';
 import { readCall } from '../../../src/features/edge/fleet/messages.ts';
 import { parseToken } from '../../../src/features/edge/site/token.ts';

@@ -10,7 +10,7 @@ import type { Readable } from 'node:stream';
 import { S3 } from '@aws-sdk/client-s3';
 import { expect, onTestFinished, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
-import type { NewEdge } from '../../../src/clients/admin/edge-service.ts';
+import type { NewEdge } from '../../../src/contracts/admin/edge-service.ts';
 import { digestOf } from '../../support/dev-fleet.ts';
 import { CopysetProgram, startDev, whenReady } from '../../support/dev-process.ts';
 import { runCommand } from '../../support/run-command.ts';

@@ -4,7 +4,7 @@ import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { expect, test } from 'vitest';
-import { lowestFormatLevel } from '../../../src/base/format-level.ts';
+import { lowestFormatLevel } from '../../../src/contracts/storage/format-level.ts';
 import { parseToken, printToken } from '../../../src/features/edge/site/token.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { download, TestEdge } from '../../support/test-edge.ts';

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { afterAll, expect, test } from 'vitest';
 import { defaultS3Limits } from '../../../src/api/s3/limits.ts';
 import { KiB, MiB } from '../../../src/base/units.ts';
-import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../../src/contracts/s3/sigv4/canonical.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { RawConnection } from '../../support/raw-http.ts';
 import { emptySha256, type HeaderList, sign } from '../../support/s3-signer.ts';

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import { runForTeam } from '../../../src/base/async/current-team.ts';
-import { nameBlock } from '../../../src/base/block-name.ts';
 import { CopysetError, type ErrorCode } from '../../../src/base/errors.ts';
+import { runForTeam } from '../../../src/base/teams/current-team.ts';
 import { MiB } from '../../../src/base/units.ts';
+import { nameBlock } from '../../../src/contracts/storage/block-name.ts';
 import { blocks, type Interference, MemoryFleet } from '../../support/memory-fleet.ts';
 
 const failWith = (code: ErrorCode) => () => Promise.reject(new CopysetError(code, 'a planned failure'));

@@ -1,7 +1,7 @@
 /** No client can use up the requests that an edge forwards. */
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { makeToken } from '../../../src/clients/hub/format/tokens.ts';
+import { makeToken } from '../../../src/contracts/hub/tokens.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { RawConnection } from '../../support/raw-http.ts';
 import { statusOf, TestEdge } from '../../support/test-edge.ts';

@@ -1,7 +1,7 @@
 /** Teams on one machine use their own keys at a member of a fleet, which cannot verify them. */
 import { afterAll, expect, test } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
-import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../../src/contracts/s3/sigv4/canonical.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { RawConnection } from '../../support/raw-http.ts';

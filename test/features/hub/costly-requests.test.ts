@@ -1,9 +1,9 @@
 /** Requests to the Hub API that are cheap to send and would be costly to serve. */
 import { expect, test, vi } from 'vitest';
-import { newId } from '../../../src/base/ids.ts';
 import { systemRandom } from '../../../src/base/random.ts';
 import { KiB, MiB } from '../../../src/base/units.ts';
-import { commitKey, commitsPrefix, repositoryKey } from '../../../src/clients/hub/format/layout.ts';
+import { commitKey, commitsPrefix, repositoryKey } from '../../../src/contracts/hub/layout.ts';
+import { newId } from '../../../src/contracts/storage/ids.ts';
 import { surveyNamespace } from '../../../src/features/hub/namespaces.ts';
 import { startTestS3Api } from '../../support/s3-api.ts';
 import { allow, model } from './read-requests.ts';

@@ -4,7 +4,7 @@ import { PutObjectCommand, type S3 } from '@aws-sdk/client-s3';
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import { afterAll, expect, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
-import { commitKey, hubEndpoint, repositoryKey, revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
+import { commitKey, hubEndpoint, repositoryKey, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { signForm, submit } from '../../api/s3/forms/forms.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { Reader, startUpstream } from './mirror-setup.ts';

@@ -1,6 +1,6 @@
 /** What the description of an own repository says about its contents. mirror.test.ts covers those of a mirror. */
 import { afterAll, expect, test } from 'vitest';
-import { revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
+import { revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { allow, hubRequests, model, publicPolicy } from './read-requests.ts';
 import { lines, startWithModel } from './uploader.ts';
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, expect, test } from 'vitest';
-import { hubEndpoint } from '../../../src/clients/hub/format/layout.ts';
+import { hubEndpoint } from '../../../src/contracts/hub/layout.ts';
 import type { PythonTool } from '../../api/s3/stock-clients/python-tool.ts';
 import { output } from '../../api/s3/stock-clients/support/presence.ts';
 import { proxyNames, RunningProxy, startUpstream, whyNoProxies } from '../../project/deploy/proxy.ts';

@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import * as hub from '@huggingface/hub';
 import { afterAll, expect, test } from 'vitest';
 import { ownerOnly } from '../../../src/api/s3/bucket-policies.ts';
-import { hubEndpoint, revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
+import { hubEndpoint, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { bodyOf } from '../../../src/features/hub/hub-bucket.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { startTestS3Api, testKey } from '../../support/s3-api.ts';

@@ -4,7 +4,7 @@ import { request } from 'node:http';
 import { expect, test, vi } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import { MiB } from '../../../src/base/units.ts';
-import { revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
+import { revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { bodyOf } from '../../../src/features/hub/hub-bucket.ts';
 import { setQuota } from '../../../src/store/catalog/quotas.ts';
 import { allow, model } from './read-requests.ts';

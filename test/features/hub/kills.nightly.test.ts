@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { S3 } from '@aws-sdk/client-s3';
 import { expect, onTestFinished, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
-import { hubEndpoint, incomingPrefix, isCommitId, repositoryPrefix } from '../../../src/clients/hub/format/layout.ts';
+import { hubEndpoint, incomingPrefix, isCommitId, repositoryPrefix } from '../../../src/contracts/hub/layout.ts';
 import type { PythonTool } from '../../api/s3/stock-clients/python-tool.ts';
 import { describeClient } from '../../api/s3/stock-clients/support/presence.ts';
 import { startDev } from '../../support/dev-process.ts';

@@ -5,7 +5,7 @@ import { get, type IncomingMessage } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseRevisionName } from '../../../src/cli/hub/hub-location.ts';
-import { makeToken } from '../../../src/clients/hub/format/tokens.ts';
+import { makeToken } from '../../../src/contracts/hub/tokens.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { startTestS3Api } from '../../support/s3-api.ts';
 import { storeRepository } from './stored-repository.ts';

@@ -1,7 +1,7 @@
 /** Moves the home of a bucket back and forth while clients commit through both sites. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { hubEndpoint, repositoryKey } from '../../../src/clients/hub/format/layout.ts';
+import { hubEndpoint, repositoryKey } from '../../../src/contracts/hub/layout.ts';
 import { startJoinedSites } from '../../support/joined-sites.ts';
 import { model } from './read-requests.ts';
 import { keysBelow } from './revisions-over-s3.ts';

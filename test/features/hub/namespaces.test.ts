@@ -1,7 +1,7 @@
 /** A stranger has the same namespaces in the upstream, which records its requests. */
 import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, beforeEach, expect, test, vi } from 'vitest';
-import { changedNamespaces, foundByServer, noNamespaces } from '../../../src/clients/hub/format/namespaces.ts';
+import { changedNamespaces, foundByServer, noNamespaces } from '../../../src/contracts/hub/namespaces.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { followAdvice } from '../../support/advice.ts';
 import { startJoinedSites, TestSite } from '../../support/joined-sites.ts';

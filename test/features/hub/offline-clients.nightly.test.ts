@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, type TestContext, test } from 'vitest';
-import { hubEndpoint } from '../../../src/clients/hub/format/layout.ts';
+import { hubEndpoint } from '../../../src/contracts/hub/layout.ts';
 import { type PythonTool, run } from '../../api/s3/stock-clients/python-tool.ts';
 import type { Missing } from '../../api/s3/stock-clients/support/presence.ts';
 import { programsOf } from '../../project/deploy/conda.ts';

@@ -1,8 +1,8 @@
 /** Who may read what in a hub. The server has data threads where the platform supports them. */
 import { readFile } from 'node:fs/promises';
 import { afterAll, beforeEach, expect, test } from 'vitest';
-import { revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
-import { makeToken } from '../../../src/clients/hub/format/tokens.ts';
+import { revisionPrefix } from '../../../src/contracts/hub/layout.ts';
+import { makeToken } from '../../../src/contracts/hub/tokens.ts';
 import { callSts, roleParameters } from '../../api/openid/support.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import {

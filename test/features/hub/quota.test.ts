@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { expect, test, vi } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
-import { revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
+import { revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { bodyOf } from '../../../src/features/hub/hub-bucket.ts';
 import { headersWithHash } from '../../../src/features/hub/incoming.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';

@@ -1,7 +1,7 @@
 /** Plain requests to the hub in the bucket `bucket`, and the policies and the model that several tests use. */
 import { randomBytes } from 'node:crypto';
-import { hubEndpoint } from '../../../src/clients/hub/format/layout.ts';
-import { makeToken, type TokenPayload } from '../../../src/clients/hub/format/tokens.ts';
+import { hubEndpoint } from '../../../src/contracts/hub/layout.ts';
+import { makeToken, type TokenPayload } from '../../../src/contracts/hub/tokens.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 
 export const model = { type: 'models', id: 'team/model', isPrivate: false } as const;

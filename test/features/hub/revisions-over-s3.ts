@@ -1,7 +1,7 @@
 /** Lets tests compare what the Hub API and the S3 API of a running server show of the model `team/model`. */
 import type { S3 } from '@aws-sdk/client-s3';
-import { commitOfRevision, parseRepository } from '../../../src/clients/hub/format/documents.ts';
-import { repositoryKey, revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
+import { commitOfRevision, parseRepository } from '../../../src/contracts/hub/documents.ts';
+import { repositoryKey, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { model } from './read-requests.ts';
 import type { Files } from './stored-state.ts';
 

@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import { PutObjectCommand, S3 } from '@aws-sdk/client-s3';
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
-import { commitKey, repositoryKey } from '../../../src/clients/hub/format/layout.ts';
+import { commitKey, repositoryKey } from '../../../src/contracts/hub/layout.ts';
 import { startJoinedSites, TestSite } from '../../support/joined-sites.ts';
 import { TestEdge } from '../../support/test-edge.ts';
 import { Reader, startUpstream } from './mirror-setup.ts';

@@ -1,7 +1,7 @@
 /** Frees space: by pruning, by squashing, and by the cleanup of leftovers. */
 import { expect, test } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
-import { incomingPrefix, repositoryKey, revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
+import { incomingPrefix, repositoryKey, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { bodyOf } from '../../../src/features/hub/hub-bucket.ts';
 import { versionsBelow } from '../../../src/features/hub/listings.ts';
 import { setQuota } from '../../../src/store/catalog/quotas.ts';

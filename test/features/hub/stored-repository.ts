@@ -1,14 +1,14 @@
 /** Writes a repository directly into a bucket, for tests that do not depend on uploads. */
 import { hash } from 'node:crypto';
 import type { S3 } from '@aws-sdk/client-s3';
-import { type Commit, hashOf, lfsPointer, type RepositoryDocument } from '../../../src/clients/hub/format/documents.ts';
+import { type Commit, hashOf, lfsPointer, type RepositoryDocument } from '../../../src/contracts/hub/documents.ts';
 import {
   commitKey,
   hashMetadata,
   type RepositoryPlace,
   repositoryKey,
   revisionPrefix,
-} from '../../../src/clients/hub/format/layout.ts';
+} from '../../../src/contracts/hub/layout.ts';
 import { bodyOf } from '../../../src/features/hub/hub-bucket.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 

@@ -2,13 +2,8 @@
 import { expect } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import { systemRandom } from '../../../src/base/random.ts';
-import { commitOfRevision } from '../../../src/clients/hub/format/documents.ts';
-import {
-  commitKey,
-  type RepositoryPlace,
-  repositoryKey,
-  revisionPrefix,
-} from '../../../src/clients/hub/format/layout.ts';
+import { commitOfRevision } from '../../../src/contracts/hub/documents.ts';
+import { commitKey, type RepositoryPlace, repositoryKey, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { graceMs, removeLeftovers } from '../../../src/features/hub/changes/leftovers.ts';
 import { DocumentCache } from '../../../src/features/hub/document-cache.ts';
 import { HubBucket, readBytes } from '../../../src/features/hub/hub-bucket.ts';

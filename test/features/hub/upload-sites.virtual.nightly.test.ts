@@ -1,7 +1,7 @@
 /** Uploads through a replica, and reads there while the commits arrive. */
 import { expect, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
-import { hubEndpoint, repositoryKey } from '../../../src/clients/hub/format/layout.ts';
+import { hubEndpoint, repositoryKey } from '../../../src/contracts/hub/layout.ts';
 import { startJoinedSites } from '../../support/joined-sites.ts';
 import { sized } from '../../support/size.ts';
 import { model } from './read-requests.ts';

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { CopysetError } from '../../../src/base/errors.ts';
 import { MiB } from '../../../src/base/units.ts';
-import { commitKey } from '../../../src/clients/hub/format/layout.ts';
+import { commitKey } from '../../../src/contracts/hub/layout.ts';
 import { bodyOf } from '../../../src/features/hub/hub-bucket.ts';
 import { incomingKey, storeIncoming } from '../../../src/features/hub/incoming.ts';
 import { startTestS3Api } from '../../support/s3-api.ts';

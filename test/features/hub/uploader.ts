@@ -2,8 +2,8 @@
 import { hash } from 'node:crypto';
 import { systemClock } from '../../../src/base/clock.ts';
 import { systemRandom } from '../../../src/base/random.ts';
-import type { RepositoryDocument } from '../../../src/clients/hub/format/documents.ts';
-import { makeToken } from '../../../src/clients/hub/format/tokens.ts';
+import type { RepositoryDocument } from '../../../src/contracts/hub/documents.ts';
+import { makeToken } from '../../../src/contracts/hub/tokens.ts';
 import { changeRepository } from '../../../src/features/hub/changes/repository.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { startTestS3Api, type TestS3Api, type TestS3ApiOptions, testKey } from '../../support/s3-api.ts';

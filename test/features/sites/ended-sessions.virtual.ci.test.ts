@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { S3 } from '@aws-sdk/client-s3';
 import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import { expect, test } from 'vitest';
-import { presignTarget } from '../../../src/clients/s3/sigv4/sign.ts';
+import { presignTarget } from '../../../src/contracts/s3/sigv4/sign.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { policy } from '../../api/admin/remote-store.ts';
 import { findText, S3Client } from '../../support/client.ts';

@@ -1,8 +1,8 @@
 /** A site whose link is far behind must not answer from its own copy for the keys that it has just forwarded. */
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
-import { idBytes } from '../../../src/base/ids.ts';
 import { KiB, MiB } from '../../../src/base/units.ts';
+import { idBytes } from '../../../src/contracts/storage/ids.ts';
 import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
 import { runHere } from '../../support/run-command.ts';
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { KiB, MiB } from '../../../src/base/units.ts';
-import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../../src/contracts/s3/sigv4/canonical.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { elementTexts, errorCode } from '../../support/s3-api.ts';
 import { presign, presignV2, signedChunks } from '../../support/s3-signer.ts';

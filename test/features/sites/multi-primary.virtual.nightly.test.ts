@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { GiB } from '../../../src/base/units.ts';
-import type { Conflict } from '../../../src/clients/admin/conflict-service.ts';
+import type { Conflict } from '../../../src/contracts/admin/conflict-service.ts';
 import { remedyByHand } from '../../support/advice.ts';
 import { type LinkedSite, startLinkedSites } from '../../support/linked-sites.ts';
 import { runWithText } from '../../support/run-command.ts';

@@ -1,6 +1,6 @@
 /** Sends S3 requests to a site byte by byte, with or without TLS. */
 
-import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../../src/contracts/s3/sigv4/canonical.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import type { TestSite } from '../../support/joined-sites.ts';
 import { RawConnection } from '../../support/raw-http.ts';

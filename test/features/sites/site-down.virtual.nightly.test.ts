@@ -3,7 +3,7 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import type { ReplicationChange } from '../../../src/clients/admin/replication-service.ts';
+import type { ReplicationChange } from '../../../src/contracts/admin/replication-service.ts';
 import { followAdvice, remedyByHand, untilReported } from '../../support/advice.ts';
 import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
 import { runWithText } from '../../support/run-command.ts';

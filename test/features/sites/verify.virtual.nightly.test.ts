@@ -9,7 +9,7 @@ import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { eachBounded } from '../../../src/base/async/promises.ts';
 import { dayMs } from '../../../src/base/units.ts';
-import type { Verification } from '../../../src/clients/admin/verification.ts';
+import type { Verification } from '../../../src/contracts/admin/verification.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { bucketCodec } from '../../../src/store/catalog/records/bucket.ts';
 import { logCursorCodec, logCursorKey } from '../../../src/store/catalog/records/bucket-log.ts';

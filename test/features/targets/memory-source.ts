@@ -5,7 +5,7 @@ import { systemClock } from '../../../src/base/clock.ts';
 import { JobRunner } from '../../../src/base/jobs/runner.ts';
 import { silentLog } from '../../../src/base/observe/log.ts';
 import { systemRandom } from '../../../src/base/random.ts';
-import type { NewTarget, TargetService } from '../../../src/clients/admin/target-service.ts';
+import type { NewTarget, TargetService } from '../../../src/contracts/admin/target-service.ts';
 import { Targets } from '../../../src/features/targets/targets.ts';
 import { type Commit, withCommit } from '../../../src/store/kv/kv.ts';
 import type { ObjectHeaders } from '../../../src/store/object/store.ts';

@@ -1,9 +1,9 @@
 /** An input is the difference that a source sends for a block. Whatever it is, the download must succeed. */
 import assert from 'node:assert/strict';
 import { present } from '../../../src/base/assert.ts';
-import { nameBlock } from '../../../src/base/block-name.ts';
 import { throwIfBug } from '../../../src/base/errors.ts';
 import { seededRandom } from '../../../src/base/random.ts';
+import { nameBlock } from '../../../src/contracts/storage/block-name.ts';
 import { differenceSize, encodeAnswer, sizeField, sizeFieldBytes } from '../../../src/features/sites/blocks/answer.ts';
 import { decodeUnit, encodeUnit } from '../../../src/features/sites/blocks/differences/codec.ts';
 import { readBlocks } from '../../../src/features/sites/protocol/messages.ts';

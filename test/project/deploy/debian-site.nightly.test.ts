@@ -7,7 +7,7 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { awsEnvironment, pythonTool } from '../../api/s3/stock-clients/python-tool.ts';
 import { DockerDaemon, whyNoDaemon } from './docker.ts';
 import { releaseFile } from './release-files.ts';

@@ -1,9 +1,9 @@
 /** The repositories that the cases of the Hub API use. */
 import { hash, randomBytes } from 'node:crypto';
-import { memoize } from '../../../src/base/memoize.ts';
+import { memoize } from '../../../src/base/collections/memoize.ts';
 import { GiB } from '../../../src/base/units.ts';
-import { maxFiles } from '../../../src/clients/hub/format/documents.ts';
-import { commitKey, hashMetadata, repositoryKey, revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
+import { maxFiles } from '../../../src/contracts/hub/documents.ts';
+import { commitKey, hashMetadata, repositoryKey, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { type Line, lines } from '../../features/hub/uploader.ts';
 import { deepFolder, times } from '../../support/costly/inputs.ts';
 import { maxDataBytes } from '../../support/costly/tenant.ts';

@@ -1,6 +1,6 @@
 /** The S3 operations on objects, uploads and locks, and their listings. */
 import { createHmac, randomBytes } from 'node:crypto';
-import { memoize } from '../../../src/base/memoize.ts';
+import { memoize } from '../../../src/base/collections/memoize.ts';
 import {
   askMany,
   deepFolder,

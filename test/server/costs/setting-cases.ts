@@ -1,6 +1,6 @@
 /** The S3 operations on buckets, and on the settings of buckets and objects. */
 import { operations } from '../../../src/api/s3/operations/operations.ts';
-import { memoize } from '../../../src/base/memoize.ts';
+import { memoize } from '../../../src/base/collections/memoize.ts';
 import { KiB } from '../../../src/base/units.ts';
 import {
   askMany,

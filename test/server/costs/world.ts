@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { vi } from 'vitest';
-import { memoize } from '../../../src/base/memoize.ts';
+import { memoize } from '../../../src/base/collections/memoize.ts';
 import { GiB, MiB } from '../../../src/base/units.ts';
 import { putDeepKeys, putHuge } from '../../support/costly/inputs.ts';
 import { startSharedSite } from '../../support/costly/site.ts';

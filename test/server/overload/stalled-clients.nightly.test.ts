@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import { expect, onTestFinished, test } from 'vitest';
 import { KiB, MiB } from '../../../src/base/units.ts';
-import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../../src/contracts/s3/sigv4/canonical.ts';
 import { S3Client, type S3Target } from '../../support/client.ts';
 import { startDev } from '../../support/dev-process.ts';
 import { bytesOf } from '../../support/load/content.ts';

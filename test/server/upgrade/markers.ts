@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { crc32c } from '../../../src/base/hash.ts';
+import { crc32c } from '../../../src/base/hash/hash.ts';
 import { readMeta } from '../../../src/store/kv/sqlite/catalog-file.ts';
 import { encodeMeta } from '../../../src/store/kv/sqlite/rows.ts';
 

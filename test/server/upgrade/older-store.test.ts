@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { concatBytes, utf8 } from '../../../src/base/bytes.ts';
-import { supportedFormatLevel } from '../../../src/base/format-level.ts';
+import { supportedFormatLevel } from '../../../src/contracts/storage/format-level.ts';
 import { Keys } from '../../../src/features/backup/repository/seal.ts';
 import { encodeLine } from '../../../src/store/volume/identity.ts';
 import { Backups, folders, secret } from '../../features/backup/in-memory.ts';

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { cp, mkdir, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
-import { supportedFormatLevel } from '../../../src/base/format-level.ts';
+import { supportedFormatLevel } from '../../../src/contracts/storage/format-level.ts';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { whyNoCommit } from '../../../tools/history.ts';
 import { root } from '../../../tools/process.ts';
@@ -35,7 +35,7 @@ export async function buildNext(folder: string): Promise<string> {
   for (const name of ['console', 'planner']) await symlink(join(root, name), join(next, name));
   const setConstant = (file: string, name: string, value: string | number) =>
     edit(join(next, file), (text) => text.replace(new RegExp(`(?<=const ${name} = ).*;`), `${JSON.stringify(value)};`));
-  setConstant('src/base/format-level.ts', 'supportedFormatLevel', nextFormatLevel);
+  setConstant('src/contracts/storage/format-level.ts', 'supportedFormatLevel', nextFormatLevel);
   setConstant('src/server/version.ts', 'version', nextVersion);
   return next;
 }

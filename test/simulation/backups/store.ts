@@ -1,7 +1,7 @@
 /** A store whose client writes a few contents again and again, and which remembers every state that it has had. */
 import { present } from '../../../src/base/assert.ts';
 import { concatBytes, hex } from '../../../src/base/bytes.ts';
-import { sha256 } from '../../../src/base/hash.ts';
+import { sha256 } from '../../../src/base/hash/hash.ts';
 import { pick, type Random } from '../../../src/base/random.ts';
 import { repositoryCodec, repositoryKey } from '../../../src/store/catalog/records/repository.ts';
 import { readRecord } from '../../../src/store/catalog/stored.ts';

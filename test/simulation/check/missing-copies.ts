@@ -3,8 +3,8 @@
  * otherwise nobody would ever restore it. Clients continue to write, so each finding is checked twice.
  */
 
-import { partitionOf } from '../../../src/base/block-name.ts';
-import type { VolumeId } from '../../../src/base/ids.ts';
+import { partitionOf } from '../../../src/contracts/storage/block-name.ts';
+import type { VolumeId } from '../../../src/contracts/storage/ids.ts';
 import { repairKey } from '../../../src/store/catalog/records/repair-entry.ts';
 import { wanted } from '../../../src/store/replica/core/wanted.ts';
 import type { Life } from '../life.ts';

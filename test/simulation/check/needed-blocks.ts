@@ -1,5 +1,5 @@
 /** Finds the blocks that the store needs from its records, independently of the collector. */
-import type { BlockName } from '../../../src/base/block-name.ts';
+import type { BlockName } from '../../../src/contracts/storage/block-name.ts';
 import { allParts, partCodec } from '../../../src/store/catalog/records/part.ts';
 import { allVersions, versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { collectRecords } from '../../../src/store/catalog/stored.ts';

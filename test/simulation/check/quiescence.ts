@@ -4,8 +4,8 @@
  */
 
 import { present } from '../../../src/base/assert.ts';
-import type { BlockAddress } from '../../../src/base/block-address.ts';
-import type { VolumeId } from '../../../src/base/ids.ts';
+import type { BlockAddress } from '../../../src/contracts/storage/block-address.ts';
+import type { VolumeId } from '../../../src/contracts/storage/ids.ts';
 import { allCursors, cursorCodec } from '../../../src/store/catalog/records/cursor.ts';
 import { allParts, partCodec } from '../../../src/store/catalog/records/part.ts';
 import { allRepairs, repairCodec } from '../../../src/store/catalog/records/repair-entry.ts';

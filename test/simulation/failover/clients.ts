@@ -1,8 +1,8 @@
 /** The random requests of clients in all sites. Few keys make them meet each other often. */
 import { present } from '../../../src/base/assert.ts';
 import { isCopysetError, throwIfBug } from '../../../src/base/errors.ts';
-import type { UploadId } from '../../../src/base/ids.ts';
 import { pick, type Random, seededRandom } from '../../../src/base/random.ts';
+import type { UploadId } from '../../../src/contracts/storage/ids.ts';
 import { versionIdOf } from '../../../src/store/catalog/stamps.ts';
 import type { CompletedPart } from '../../../src/store/object/store.ts';
 import { bodyOf } from '../../support/bodies.ts';

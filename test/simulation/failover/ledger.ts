@@ -9,7 +9,7 @@
  * - A copy stops being replicated and stays writable only through `--stop`, which needs force unless it is dropped.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { getOrCreate } from '../../../src/base/memoize.ts';
+import { getOrCreate } from '../../../src/base/collections/memoize.ts';
 import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../src/store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../src/store/catalog/records/bucket-sites.ts';

@@ -3,7 +3,7 @@
 import type { CallOptions } from '../../../src/base/async/abort.ts';
 import { isCopysetError, needsForce, throwIfBug, toCopysetError } from '../../../src/base/errors.ts';
 import { pick } from '../../../src/base/random.ts';
-import type { TakeOver } from '../../../src/clients/admin/replication-status.ts';
+import type { TakeOver } from '../../../src/contracts/admin/replication-status.ts';
 import type { Replication, RoleChange } from '../../../src/features/sites/replication.ts';
 import { bucket } from '../sites/world.ts';
 import { type Group, siteNames } from './group.ts';

@@ -6,8 +6,8 @@
  */
 import { isCopysetError } from '../../../src/base/errors.ts';
 import { FaultSchedule } from '../../../src/base/fault-schedule.ts';
-import { newId, type StoreId, type VolumeId } from '../../../src/base/ids.ts';
 import { pick, type Random, seededRandom, shuffled } from '../../../src/base/random.ts';
+import { newId, type StoreId, type VolumeId } from '../../../src/contracts/storage/ids.ts';
 import { withStagingKvFaults } from '../../../src/store/kv/faults/faulty-kv.ts';
 import { readQuorum, writeQuorum } from '../../../src/store/kv/journal/core/recovery.ts';
 import { type JournaledKv, openJournaledKv } from '../../../src/store/kv/journal/journaled-kv.ts';

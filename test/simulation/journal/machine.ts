@@ -1,8 +1,8 @@
 /** A store on simulated disks with a virtual clock, for tests of single failures. */
 import { present } from '../../../src/base/assert.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
-import { newId, type StoreId, type VolumeId } from '../../../src/base/ids.ts';
 import { seededRandom } from '../../../src/base/random.ts';
+import { newId, type StoreId, type VolumeId } from '../../../src/contracts/storage/ids.ts';
 import type { JournalPlace } from '../../../src/store/kv/journal/files.ts';
 import { type JournaledKv, openJournaledKv } from '../../../src/store/kv/journal/journaled-kv.ts';
 import type { JournaledKvOptions, JournalLimits } from '../../../src/store/kv/journal/options.ts';

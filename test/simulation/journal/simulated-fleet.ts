@@ -1,7 +1,7 @@
 /** All disks of the simulated machine: which ones work, are offline, or may have lost data. */
 import type { Clock } from '../../../src/base/clock.ts';
-import { newId, type StoreId, type VolumeId } from '../../../src/base/ids.ts';
 import { pick, type Random, shuffled } from '../../../src/base/random.ts';
+import { newId, type StoreId, type VolumeId } from '../../../src/contracts/storage/ids.ts';
 import { writeQuorum } from '../../../src/store/kv/journal/core/recovery.ts';
 import { isTemporary, type JournalPlace } from '../../../src/store/kv/journal/files.ts';
 import { readJournal } from '../../../src/store/kv/journal/journal-view.ts';

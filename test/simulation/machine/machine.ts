@@ -3,8 +3,8 @@
  * finds them in that state.
  */
 import { FaultSchedule } from '../../../src/base/fault-schedule.ts';
-import { newId, type StoreId } from '../../../src/base/ids.ts';
 import { pick, type Random, seededRandom } from '../../../src/base/random.ts';
+import { newId, type StoreId } from '../../../src/contracts/storage/ids.ts';
 import { MemoryKvFile } from '../../../src/store/kv/memory/memory-kv.ts';
 import { SimTime } from '../../support/sim-clock.ts';
 import { catalogRates, databaseRates } from './rates.ts';

@@ -3,8 +3,8 @@
  */
 import type { Clock } from '../../../src/base/clock.ts';
 import { FaultSchedule } from '../../../src/base/fault-schedule.ts';
-import type { StoreId, VolumeId } from '../../../src/base/ids.ts';
 import type { Random } from '../../../src/base/random.ts';
+import type { StoreId, VolumeId } from '../../../src/contracts/storage/ids.ts';
 import { createFileVolume } from '../../../src/store/volume/file/open-file-volume.ts';
 import { damagingRates, journalRates, volumeRates } from './rates.ts';
 import { SimDisk } from './sim-disk.ts';

@@ -6,7 +6,7 @@
  * or seen by a read; it then replaces all writes that ended before it began. A failed write may have happened.
  */
 import { equalBytes, hex } from '../../../src/base/bytes.ts';
-import { sha256 } from '../../../src/base/hash.ts';
+import { sha256 } from '../../../src/base/hash/hash.ts';
 import { Violation } from './violation.ts';
 
 export type Write = {

@@ -5,8 +5,9 @@
  *
  * Replay a seed: `node test/simulation/moves/live-through-moves.ts SEED`
  */
-import type { VolumeId } from '../../../src/base/ids.ts';
+
 import { pick, type Random, seededRandom } from '../../../src/base/random.ts';
+import type { VolumeId } from '../../../src/contracts/storage/ids.ts';
 import { replicaClasses, setVolumeState } from '../../../src/store/replica/change-volumes.ts';
 import { movePartitions } from '../../../src/store/replica/move-partitions.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';

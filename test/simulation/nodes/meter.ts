@@ -1,5 +1,5 @@
 /** Counts what each node asks of the other nodes and of the catalog. */
-import { getOrCreate } from '../../../src/base/memoize.ts';
+import { getOrCreate } from '../../../src/base/collections/memoize.ts';
 
 /** A call to another node, a read of the catalog, or a commit. */
 export type Channel = 'node' | 'read' | 'commit';

@@ -2,8 +2,8 @@
 
 import { present } from '../../../src/base/assert.ts';
 import type { CallOptions } from '../../../src/base/async/abort.ts';
-import type { LinkStatus } from '../../../src/clients/admin/replication-status.ts';
-import type { Verification } from '../../../src/clients/admin/verification.ts';
+import type { LinkStatus } from '../../../src/contracts/admin/replication-status.ts';
+import type { Verification } from '../../../src/contracts/admin/verification.ts';
 import { loadVerification } from '../../../src/features/sites/admin/verify/start.ts';
 import { idOf } from '../../../src/features/sites/protocol/core/merge.ts';
 import type { Replication, VerifyRequest } from '../../../src/features/sites/replication.ts';

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../src/base/clock.ts';
-import { memoize } from '../../../src/base/memoize.ts';
+import { memoize } from '../../../src/base/collections/memoize.ts';
 import { idOf } from '../../../src/features/sites/protocol/core/merge.ts';
 import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../src/store/catalog/records/bucket.ts';

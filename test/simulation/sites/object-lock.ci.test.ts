@@ -1,8 +1,8 @@
 /** Object lock in replicated buckets: no site loses a locked version because of what another site does. */
 
 import { expect, test } from 'vitest';
-import type { VersionLock } from '../../../src/base/object-lock.ts';
 import { dayMs } from '../../../src/base/units.ts';
+import type { VersionLock } from '../../../src/contracts/s3/object-lock.ts';
 import { type RolesStory, tellRoles } from './roles-story.ts';
 import { bucket } from './world.ts';
 

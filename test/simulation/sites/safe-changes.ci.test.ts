@@ -1,7 +1,7 @@
 /** What happens to a link when sites are down, full, restored or changed, and what it tells the operator. */
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import { partitionCount } from '../../../src/base/block-name.ts';
+import { partitionCount } from '../../../src/contracts/storage/block-name.ts';
 import { changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
 import { copyCatalog } from '../../../src/store/catalog/copy-catalog.ts';
 import { findCurrent } from '../../../src/store/catalog/find-version.ts';

@@ -1,7 +1,7 @@
 /** A link reads the state of a small version once, and asks the volumes for its blocks instead of reading them. */
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import type { BlockAddress } from '../../../src/base/block-address.ts';
+import type { BlockAddress } from '../../../src/contracts/storage/block-address.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { tombstonePut } from '../../../src/store/catalog/records/tombstone.ts';
 import { type VersionRecord, versionCodec, versionKey } from '../../../src/store/catalog/records/version.ts';

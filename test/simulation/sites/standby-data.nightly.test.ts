@@ -1,7 +1,7 @@
 /** Large writes to a bucket with a standby, over a link that needs half a minute for each of them. */
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import type { PooledBuffer } from '../../../src/base/byte-source.ts';
+import type { PooledBuffer } from '../../../src/base/streams/byte-source.ts';
 import { KiB } from '../../../src/base/units.ts';
 import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
 import { allParts, partCodec } from '../../../src/store/catalog/records/part.ts';

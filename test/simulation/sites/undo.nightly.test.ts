@@ -2,9 +2,9 @@
 
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import type { BucketId } from '../../../src/base/ids.ts';
 import { dayMs } from '../../../src/base/units.ts';
-import type { UndoProgress, UndoRequest } from '../../../src/clients/admin/undo-service.ts';
+import type { UndoProgress, UndoRequest } from '../../../src/contracts/admin/undo-service.ts';
+import type { BucketId } from '../../../src/contracts/storage/ids.ts';
 import { describeGivenUp } from '../../../src/features/sites/admin/group-health.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { planKeptBucket } from '../../../src/store/catalog/deleted-buckets.ts';

@@ -1,7 +1,7 @@
 /** The writes that a rejoin has set aside are listed and discarded. */
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import type { UnreplicatedRequest } from '../../../src/clients/admin/unreplicated-service.ts';
+import type { UnreplicatedRequest } from '../../../src/contracts/admin/unreplicated-service.ts';
 import { setAsideBucketName } from '../../../src/features/sites/protocol/holding-buckets.ts';
 import { changeBucket } from '../../../src/store/catalog/buckets.ts';
 import { bodyOf } from '../../support/bodies.ts';

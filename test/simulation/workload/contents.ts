@@ -2,10 +2,11 @@
  * The contents, keys and buckets of the simulation. There are only a few, so that new writes often meet blocks that
  * exist already or are being deleted.
  */
-import { type BlockName, nameBlock } from '../../../src/base/block-name.ts';
+
 import { concatBytes } from '../../../src/base/bytes.ts';
-import { codedClassId, type ErasureCode } from '../../../src/base/erasure-code.ts';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
+import { type BlockName, nameBlock } from '../../../src/contracts/storage/block-name.ts';
+import { codedClassId, type ErasureCode } from '../../../src/contracts/storage/erasure-code.ts';
 
 export const blockBytes = 1024;
 const blockCount = 10;

@@ -1,6 +1,7 @@
 /** What an operator does with volumes. */
-import type { VolumeId } from '../../../src/base/ids.ts';
+
 import { pick } from '../../../src/base/random.ts';
+import type { VolumeId } from '../../../src/contracts/storage/ids.ts';
 import { holdersOfPartition } from '../../../src/store/layout/layout.ts';
 import type { RegisteredVolume } from '../../../src/store/replica/volume-registry.ts';
 import type { Life } from '../life.ts';

@@ -1,7 +1,7 @@
 /** Multipart uploads that are begun by one client and continued by another, also after a crash. */
 import { concatBytes } from '../../../src/base/bytes.ts';
-import type { UploadId } from '../../../src/base/ids.ts';
 import { pick } from '../../../src/base/random.ts';
+import type { UploadId } from '../../../src/contracts/storage/ids.ts';
 import { bodyOf } from '../../support/bodies.ts';
 import { expectExcuse } from '../model/violation.ts';
 import type { World } from '../world.ts';

@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { MiB } from '../../../src/base/units.ts';
-import { makeToken } from '../../../src/clients/hub/format/tokens.ts';
+import { makeToken } from '../../../src/contracts/hub/tokens.ts';
 import { openEtcdKv } from '../../../src/store/kv/etcd/etcd-kv.ts';
 import { startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { startLocalPostgres } from '../../../tools/engines/local-postgres.ts';

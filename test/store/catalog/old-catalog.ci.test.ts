@@ -1,8 +1,8 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { newId } from '../../../src/base/ids.ts';
 import { systemRandom } from '../../../src/base/random.ts';
+import { newId } from '../../../src/contracts/storage/ids.ts';
 import { readStore } from '../../../src/store/startup/catalog/accepted-loss.ts';
 import { startLocalPostgres } from '../../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';

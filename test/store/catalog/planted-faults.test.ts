@@ -1,8 +1,8 @@
 /** Real leases over a catalog in memory, with faults that the checker must find in what clients saw. */
 import { expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
-import type { ProcessId } from '../../../src/base/ids.ts';
 import { seededRandom } from '../../../src/base/random.ts';
+import type { ProcessId } from '../../../src/contracts/storage/ids.ts';
 import { lockCatalog } from '../../../src/store/catalog/catalog-lock.ts';
 import { LeasedKv } from '../../../src/store/catalog/leased-kv.ts';
 import type { Kv } from '../../../src/store/kv/kv.ts';

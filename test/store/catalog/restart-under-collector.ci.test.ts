@@ -9,7 +9,7 @@ import { describe, expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { systemClock as clock } from '../../../src/base/clock.ts';
-import { once } from '../../../src/base/memoize.ts';
+import { once } from '../../../src/base/collections/memoize.ts';
 import { openCursor } from '../../../src/store/catalog/cursors.ts';
 import { countQueuedRepairs, enqueueRepairs } from '../../../src/store/catalog/repair-queue.ts';
 import { openEtcdKv } from '../../../src/store/kv/etcd/etcd-kv.ts';

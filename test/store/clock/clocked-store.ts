@@ -1,7 +1,7 @@
 /** A store whose clock can be set by a test, and clients with the same or a wrong clock. */
 
 import { hourMs } from '../../../src/base/units.ts';
-import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../../src/contracts/s3/sigv4/canonical.ts';
 import { S3Client } from '../../support/client.ts';
 import { type DevProcess, startDev } from '../../support/dev-process.ts';
 import { RawConnection, type RawResponse } from '../../support/raw-http.ts';

@@ -1,7 +1,7 @@
 /** A bucket whose contents a wrong date would remove. */
 import { createHash } from 'node:crypto';
 import { expect } from 'vitest';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import type { S3Client } from '../../support/client.ts';
 import { versionIdIn } from './version-writer.ts';
 

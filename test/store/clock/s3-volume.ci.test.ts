@@ -1,9 +1,9 @@
 /** A server that was started with a wrong date keeps that date in its steady clock, also after the correction. */
 import { expect, onTestFinished, test } from 'vitest';
 import { systemClock, withWallClock } from '../../../src/base/clock.ts';
-import { newId, type StoreId, type VolumeId } from '../../../src/base/ids.ts';
 import { systemRandom as random } from '../../../src/base/random.ts';
 import { dayMs } from '../../../src/base/units.ts';
+import { newId, type StoreId, type VolumeId } from '../../../src/contracts/storage/ids.ts';
 import { openS3Location } from '../../../src/store/startup/volumes/s3-location.ts';
 import { driverOf } from '../../../src/store/startup/volumes/volume-drivers.ts';
 import { deletesFolder, pathIn } from '../../../src/store/volume/s3/place.ts';

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import { encodeBlockName } from '../../../src/base/block-name.ts';
+import { encodeBlockName } from '../../../src/contracts/storage/block-name.ts';
 import { allVersions, versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { firstRecord } from '../../../src/store/catalog/stored.ts';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';

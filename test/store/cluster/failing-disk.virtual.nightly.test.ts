@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
-import type { VolumeStatus } from '../../../src/clients/admin/contract.ts';
+import type { VolumeStatus } from '../../../src/contracts/admin/contract.ts';
 import { followAdvice } from '../../support/advice.ts';
 import { issueCodesIn } from '../../support/exported-issues.ts';
 import { runWithText } from '../../support/run-command.ts';

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { expect, test } from 'vitest';
-import { indexBytesPerBlock } from '../../../src/base/memory-needs.ts';
 import { MiB } from '../../../src/base/units.ts';
+import { indexBytesPerBlock } from '../../../src/contracts/storage/memory-needs.ts';
 import { startDevSite } from '../../support/dev-site.ts';
 import { addSparseBlocks } from '../../support/sparse-volume.ts';
 

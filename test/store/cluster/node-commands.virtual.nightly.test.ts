@@ -1,7 +1,7 @@
 /** An operator adds, drains, replaces and forgets nodes. */
 import { rm } from 'node:fs/promises';
 import { describe, expect, test } from 'vitest';
-import { partitionCount } from '../../../src/base/block-name.ts';
+import { partitionCount } from '../../../src/contracts/storage/block-name.ts';
 import { type ClassLayout, copysetOfPartition } from '../../../src/store/layout/layout.ts';
 import { runCommand } from '../../support/run-command.ts';
 import { commandOn, fill, layoutAt, untilSettled, waiting, withEtcd } from './operated-site.ts';

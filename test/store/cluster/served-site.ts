@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFailed } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { S3Client } from '../../support/client.ts';
 import { CopysetProgram, type Launch } from '../../support/dev-process.ts';
 import type { AnyMachine } from './machines/machine.ts';

@@ -1,9 +1,9 @@
 /** Tests of volumes in a real S3 service from conda-forge. */
 import { afterAll, beforeAll, describe, test } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
-import type { StoreId } from '../../../src/base/ids.ts';
 import { systemRandom } from '../../../src/base/random.ts';
 import { openS3Client } from '../../../src/clients/s3/open-s3-client.ts';
+import type { StoreId } from '../../../src/contracts/storage/ids.ts';
 import { createS3Volume, openS3Volume, type S3Volume } from '../../../src/store/volume/s3/open-s3-volume.ts';
 import { placeVolume } from '../../../src/store/volume/s3/place.ts';
 import {

@@ -1,8 +1,8 @@
 /** What the features outside the store do with a fragment that is wrong although its checksums are valid. */
 import { expect, test } from 'vitest';
 import { objectCopies } from '../../../src/api/admin/copies.ts';
-import { parseCode } from '../../../src/base/erasure-code.ts';
 import { seededRandom } from '../../../src/base/random.ts';
+import { parseCode } from '../../../src/contracts/storage/erasure-code.ts';
 import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
 import { scanRepairQueue } from '../../../src/store/catalog/repair-queue.ts';
 import { classWithCode } from '../../../src/store/replica/coded-classes.ts';

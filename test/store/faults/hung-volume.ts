@@ -6,7 +6,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
-import type { JobProgress, VolumeCondition } from '../../../src/clients/admin/contract.ts';
+import type { JobProgress, VolumeCondition } from '../../../src/contracts/admin/contract.ts';
 import { type DevProcess, launchDev, startDev } from '../../support/dev-process.ts';
 import { HangingDirectory } from '../../support/mounts.ts';
 import { KnownObjects } from './known-objects.ts';

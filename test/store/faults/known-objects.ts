@@ -3,7 +3,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { type S3Answer, S3Client } from '../../support/client.ts';
 import type { DevProcess } from '../../support/dev-process.ts';
 import { bytesOf, type Content } from '../../support/load/content.ts';

@@ -2,12 +2,12 @@
 import { expect, test, vi } from 'vitest';
 import { refuseOnlyCopies } from '../../../src/api/admin/only-copies.ts';
 import { present } from '../../../src/base/assert.ts';
-import type { BlockAddress } from '../../../src/base/block-address.ts';
-import type { BlockName } from '../../../src/base/block-name.ts';
 import { hex8, utf8 } from '../../../src/base/bytes.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
 import { Jobs, type JobWork } from '../../../src/base/jobs/jobs.ts';
+import type { BlockAddress } from '../../../src/contracts/storage/block-address.ts';
+import type { BlockName } from '../../../src/contracts/storage/block-name.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import {
   allVersions,

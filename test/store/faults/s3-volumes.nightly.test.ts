@@ -1,10 +1,10 @@
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
-import { addressKey, type BlockAddress } from '../../../src/base/block-address.ts';
 import { systemClock } from '../../../src/base/clock.ts';
-import type { StoreId } from '../../../src/base/ids.ts';
 import { seededRandom, systemRandom } from '../../../src/base/random.ts';
 import type { S3Client } from '../../../src/clients/s3/client.ts';
 import { openS3Client } from '../../../src/clients/s3/open-s3-client.ts';
+import { addressKey, type BlockAddress } from '../../../src/contracts/storage/block-address.ts';
+import type { StoreId } from '../../../src/contracts/storage/ids.ts';
 import { MemoryCache } from '../../../src/store/cache/memory-cache.ts';
 import { countQueuedRepairs } from '../../../src/store/catalog/repair-queue.ts';
 import { processRepairQueue } from '../../../src/store/replica/repair-queued.ts';

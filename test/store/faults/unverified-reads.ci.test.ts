@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { parseExposition } from '../../../planner/exposition.ts';
-import { libc } from '../../../src/base/libc.ts';
+import { libc } from '../../../src/base/os/libc.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import { S3Client } from '../../support/client.ts';
 import { type DevProcess, startDev } from '../../support/dev-process.ts';

@@ -4,7 +4,7 @@ import { readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import { expect, test } from 'vitest';
-import { lowestFormatLevel } from '../../../src/base/format-level.ts';
+import { lowestFormatLevel } from '../../../src/contracts/storage/format-level.ts';
 import { CopysetProgram, copyset } from '../../support/dev-process.ts';
 import { fakeTimeVariables } from '../../support/faketime.ts';
 import { until } from '../../support/until.ts';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { S3Client } from '@aws-sdk/client-s3';
 import { runProgram } from '../../../src/cli/program.ts';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { readSiteFile, type SiteFile } from '../../../src/store/startup/site/site-file.ts';
 import { CopysetProgram, type Launch, type Ran } from '../../support/dev-process.ts';
 import { until } from '../../support/until.ts';

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import { seededRandom } from '../../../src/base/random.ts';
-import type { BlockCopies } from '../../../src/clients/admin/object-data.ts';
+import type { BlockCopies } from '../../../src/contracts/admin/object-data.ts';
 import { awsEnvironment, pythonTool, run } from '../../api/s3/stock-clients/python-tool.ts';
 import { S3Client } from '../../support/client.ts';
 import { type DevProcess, startDev } from '../../support/dev-process.ts';

@@ -1,5 +1,5 @@
 /** Observes an automatic repair with `copyset status`. */
-import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { runHere } from '../../support/run-command.ts';
 
 const pollMs = 2_000;

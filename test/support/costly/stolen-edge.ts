@@ -1,7 +1,7 @@
 /** Calls a site with the token of an edge, and asks for more than a real edge would. */
 import { present } from '../../../src/base/assert.ts';
-import { giveAtEnd } from '../../../src/base/block-memory.ts';
 import { systemClock as clock } from '../../../src/base/clock.ts';
+import { giveAtEnd } from '../../../src/base/memory/block-memory.ts';
 import { silentLog as log } from '../../../src/base/observe/log.ts';
 import { type SyncRequest, syncEdge } from '../../../src/features/edge/site/messages.ts';
 import { parseToken } from '../../../src/features/edge/site/token.ts';

@@ -2,8 +2,8 @@
 import { once } from 'node:events';
 import { type IncomingMessage, request as startRequest } from 'node:http';
 import { MiB } from '../../../src/base/units.ts';
-import { makeToken } from '../../../src/clients/hub/format/tokens.ts';
-import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
+import { makeToken } from '../../../src/contracts/hub/tokens.ts';
+import { amzDate } from '../../../src/contracts/s3/sigv4/canonical.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { sign } from '../s3-signer.ts';
 

@@ -1,8 +1,8 @@
 /** The button that protects a checkpoint from all rules, or ends that protection. */
 import { Text } from '@mantine/core';
 import { useState } from 'react';
-import type { CheckpointInfo } from '../../../../src/base/checkpoints/contract.ts';
 import { sh } from '../../../../src/base/shell.ts';
+import type { CheckpointInfo } from '../../../../src/contracts/checkpoints/contract.ts';
 import { setKept } from '../../../api/checkpoints.ts';
 import { useNewSignal } from '../../../api/signal.ts';
 import { ActionDialog } from '../../../ui/action-dialog.tsx';

@@ -1,11 +1,11 @@
 /** The checkpoints of the run in a folder, and the runs below it. A folder that has neither shows nothing. */
 import { Stack, Text } from '@mantine/core';
 import { useMemo } from 'react';
-import { ownFolder } from '../../../../src/base/checkpoints/commit-keys.ts';
-import type { LatestCheckpoint, Uncommitted } from '../../../../src/base/checkpoints/contract.ts';
-import { mayMatchBelow, parsePattern, runOf } from '../../../../src/base/checkpoints/pattern.ts';
-import { counted } from '../../../../src/base/counted.ts';
+import { counted } from '../../../../src/base/text/counted.ts';
 import { printBytes, printCount } from '../../../../src/clients/terminal/print.ts';
+import { ownFolder } from '../../../../src/contracts/checkpoints/commit-keys.ts';
+import type { LatestCheckpoint, Uncommitted } from '../../../../src/contracts/checkpoints/contract.ts';
+import { mayMatchBelow, parsePattern, runOf } from '../../../../src/contracts/checkpoints/pattern.ts';
 import { type CheckpointListing, useCheckpointRules, useCheckpoints } from '../../../api/checkpoints.ts';
 import { ErrorNotice, ListNotice, Notice } from '../../../ui/notice.tsx';
 import { Section } from '../../../ui/page.tsx';

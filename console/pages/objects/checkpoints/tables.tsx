@@ -2,13 +2,13 @@
 import { Anchor, Button, Group, Text } from '@mantine/core';
 import { type ComponentProps, useState } from 'react';
 import { Link } from 'wouter';
+import { printBytes, printCount, printLine } from '../../../../src/clients/terminal/print.ts';
 import {
   type CheckpointInfo,
   keepReasons,
   type ListedCheckpoint,
   type RunInfo,
-} from '../../../../src/base/checkpoints/contract.ts';
-import { printBytes, printCount, printLine } from '../../../../src/clients/terminal/print.ts';
+} from '../../../../src/contracts/checkpoints/contract.ts';
 import { useBucket } from '../../../api/buckets.ts';
 import { Ago, type Column, DataTable } from '../../../ui/data.tsx';
 import { Named } from '../../../ui/named.tsx';

@@ -2,7 +2,7 @@ import { Group, Table, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { EyeOff } from 'lucide-react';
 import { type ReactNode, useState } from 'react';
-import { counted } from '../../../../src/base/counted.ts';
+import { counted } from '../../../../src/base/text/counted.ts';
 import { printBytes, printCount, printLine } from '../../../../src/clients/terminal/print.ts';
 import { type ObjectHead, type ObjectRef, readRange } from '../../../api/objects.ts';
 import { Empty } from '../../../ui/empty.tsx';

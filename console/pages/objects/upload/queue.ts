@@ -3,8 +3,8 @@
  * access to the files, so the ids of multipart uploads are kept in the browser's storage. An id is not a secret.
  */
 import { useSyncExternalStore } from 'react';
-import { type CopyResult, copyInOrder } from '../../../../src/base/last-files/copy-order.ts';
-import { lastFilesAround } from '../../../../src/base/last-files/names.ts';
+import { type CopyResult, copyInOrder } from '../../../../src/contracts/checkpoints/last-files/copy-order.ts';
+import { lastFilesAround } from '../../../../src/contracts/checkpoints/last-files/names.ts';
 import { headObject } from '../../../api/objects.ts';
 import { refresh } from '../../../api/query-client.ts';
 import { isDenied } from '../../../api/request.ts';

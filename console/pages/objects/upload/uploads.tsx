@@ -1,7 +1,7 @@
 import { Box, Button, CloseButton, FileButton, Group, Stack, Text } from '@mantine/core';
 import { useState } from 'react';
-import { counted } from '../../../../src/base/counted.ts';
 import { sh } from '../../../../src/base/shell.ts';
+import { counted } from '../../../../src/base/text/counted.ts';
 import { printBytes, printCount, printLine } from '../../../../src/clients/terminal/print.ts';
 import { useSession } from '../../../api/session.ts';
 import { ActionDialog } from '../../../ui/action-dialog.tsx';

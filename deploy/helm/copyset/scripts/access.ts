@@ -2,8 +2,8 @@
 import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
-import type { AccessKeyStatus } from '../../../../src/clients/admin/contract.ts';
-import type { RoleStatus } from '../../../../src/clients/admin/role-service.ts';
+import type { AccessKeyStatus } from '../../../../src/contracts/admin/contract.ts';
+import type { RoleStatus } from '../../../../src/contracts/admin/role-service.ts';
 import { changeAccess } from './change-access.ts';
 import { type Fields, get, readSecret, writeSecret } from './kubernetes.ts';
 import type { Owner } from './ownership.ts';

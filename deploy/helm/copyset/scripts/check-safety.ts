@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { BucketStatus } from '../../../../src/clients/admin/contract.ts';
+import type { BucketStatus } from '../../../../src/contracts/admin/contract.ts';
 import { find, pathOf, readSecret } from './kubernetes.ts';
 import { type Conditions, hasCondition, messageOf, type Pod, readyPods, release } from './release.ts';
 

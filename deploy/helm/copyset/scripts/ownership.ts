@@ -1,5 +1,5 @@
 /** Tells the keys and roles of this release from all others, and disables those that have left the values. */
-import type { AccessKeyStatus } from '../../../../src/clients/admin/contract.ts';
+import type { AccessKeyStatus } from '../../../../src/contracts/admin/contract.ts';
 import { changeAccess } from './change-access.ts';
 import type { release as current, Pod } from './release.ts';
 

@@ -1,7 +1,7 @@
 /** This module reads the settings of a release, and runs the scripts' commands in its pods. */
 import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
-import type { StoreStatus } from '../../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../../src/contracts/admin/contract.ts';
 import { exec, find, get, type Outcome, pathOf } from './kubernetes.ts';
 
 export type Bucket = { copies?: number; erasure?: string; quota?: string; versioning?: boolean };

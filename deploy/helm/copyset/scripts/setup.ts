@@ -6,8 +6,8 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import type { BucketStatus } from '../../../../src/clients/admin/contract.ts';
-import type { EdgeStatus, NewEdge } from '../../../../src/clients/admin/edge-service.ts';
+import type { BucketStatus } from '../../../../src/contracts/admin/contract.ts';
+import type { EdgeStatus, NewEdge } from '../../../../src/contracts/admin/edge-service.ts';
 import { applyKey, applyRole } from './access.ts';
 import { type Fields, readSecret, writeSecret } from './kubernetes.ts';
 import { disableRemoved, readOwner } from './ownership.ts';

@@ -4,10 +4,10 @@ import type { AddressInfo, ListenOptions, Socket } from 'node:net';
 import type { TlsOptions } from 'node:tls';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { listenBacklog, paceHandshakes } from '../../../base/handshakes.ts';
-import { http } from '../../../base/node-http.ts';
-import { httpBudgetOf, joinTinyPieces } from '../../../base/read-budget.ts';
-import { isLoopback } from '../../../clients/admin/wire.ts';
+import { listenBacklog, paceHandshakes } from '../../../base/net/handshakes.ts';
+import { http } from '../../../base/net/node-http.ts';
+import { httpBudgetOf, joinTinyPieces } from '../../../base/net/read-budget.ts';
+import { isLoopback } from '../../../contracts/admin/wire.ts';
 
 export type Handler = (request: IncomingMessage, response: ServerResponse) => Promise<void>;
 

@@ -4,9 +4,9 @@
  */
 import { toJsonSchema } from '@valibot/to-json-schema';
 import { errorCodes } from '../../../base/errors.ts';
-import { inputSchema } from '../../../clients/admin/input.ts';
-import { type OperationName, operationNames, operationOf } from '../../../clients/admin/operations.ts';
-import { maxInputBytes, pathPrefix } from '../../../clients/admin/wire.ts';
+import { inputSchema } from '../../../contracts/admin/input.ts';
+import { type OperationName, operationNames, operationOf } from '../../../contracts/admin/operations.ts';
+import { maxInputBytes, pathPrefix } from '../../../contracts/admin/wire.ts';
 import generated from './generated/results.json' with { type: 'json' };
 
 const errorReference = { $ref: '#/components/schemas/Error' };

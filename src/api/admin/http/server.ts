@@ -7,11 +7,11 @@ import { chmod, rm } from 'node:fs/promises';
 import type { IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import type { SecureContextOptions, TlsOptions, Server as TlsServer } from 'node:tls';
-import { runRequest } from '../../../base/async/current-team.ts';
-import { TeamPlaces } from '../../../base/async/team-places.ts';
-import { type Gate, operator } from '../../../clients/admin/caller.ts';
-import { socketAddress } from '../../../clients/admin/socket-address.ts';
-import { openApiPath, pathPrefix, socketName } from '../../../clients/admin/wire.ts';
+import { runRequest } from '../../../base/teams/current-team.ts';
+import { TeamPlaces } from '../../../base/teams/team-places.ts';
+import { type Gate, operator } from '../../../contracts/admin/caller.ts';
+import { socketAddress } from '../../../contracts/admin/socket-address.ts';
+import { openApiPath, pathPrefix, socketName } from '../../../contracts/admin/wire.ts';
 import type { HandlerOptions, Server } from './handle.ts';
 import { type Handler, listen, maxConnections, stopListening, urlOf } from './listener.ts';
 

@@ -5,7 +5,7 @@ import {
   checksumBytes,
   isCombinable,
   type ObjectChecksum,
-} from '../../../base/checksum.ts';
+} from '../../../contracts/s3/checksum.ts';
 import type { ObjectInfo, UploadChecksum } from '../../../store/object/store.ts';
 import { s3Error } from '../errors.ts';
 import type { HeaderFields } from '../request.ts';

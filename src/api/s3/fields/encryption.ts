@@ -3,8 +3,8 @@
  * error message quotes a header of SSE-C, because a client may have put its key into the wrong one.
  */
 import { createHash } from 'node:crypto';
-import { ipRange, plainAddress } from '../../../base/ip-range.ts';
-import type { ConditionValues } from '../../../store/access/action.ts';
+import { ipRange, plainAddress } from '../../../base/net/ip-range.ts';
+import type { ConditionValues } from '../../../contracts/policy/action.ts';
 import type { CustomerKey, EncryptionInfo, EncryptionRequest } from '../../../store/object/encryption/encryption.ts';
 import { s3Error } from '../errors.ts';
 import type { HeaderFields } from '../request.ts';

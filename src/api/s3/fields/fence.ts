@@ -3,7 +3,7 @@
  * It looks like user metadata because stock clients can send that, but it is never stored with the object.
  */
 
-import { uriEncode } from '../../../clients/s3/sigv4/canonical.ts';
+import { uriEncode } from '../../../contracts/s3/sigv4/canonical.ts';
 import type { Fence } from '../../../store/object/app-lock-contract.ts';
 import { s3Error } from '../errors.ts';
 import type { HeaderFields } from '../request.ts';

@@ -1,7 +1,7 @@
 /** Headers that are stored with an object and returned with it. */
 
-import { decodeWords, encodeWords } from '../../../base/encoded-words.ts';
-import { memoize } from '../../../base/memoize.ts';
+import { memoize } from '../../../base/collections/memoize.ts';
+import { decodeWords, encodeWords } from '../../../contracts/s3/encoded-words.ts';
 import type { VersionReplication } from '../../../store/object/replication-info.ts';
 import type { ObjectHeaders, ObjectInfo } from '../../../store/object/store.ts';
 import { s3Error } from '../errors.ts';

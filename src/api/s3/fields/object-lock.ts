@@ -1,9 +1,14 @@
 /** The headers and values of object lock. Source: "Locking objects with Object Lock", Amazon S3 User Guide. */
 
-import { parseIsoTime } from '../../../base/iso-time.ts';
-import { type Retention, type RetentionMode, retentionModes, type VersionLock } from '../../../base/object-lock.ts';
+import { parseIsoTime } from '../../../base/text/iso-time.ts';
 import { dayMs } from '../../../base/units.ts';
-import type { ConditionValues } from '../../../store/access/action.ts';
+import type { ConditionValues } from '../../../contracts/policy/action.ts';
+import {
+  type Retention,
+  type RetentionMode,
+  retentionModes,
+  type VersionLock,
+} from '../../../contracts/s3/object-lock.ts';
 import { type S3Code, s3Error } from '../errors.ts';
 import type { Call, Permission } from '../operation.ts';
 import type { HeaderFields } from '../request.ts';

@@ -1,8 +1,8 @@
 /** Values that several headers, query parameters and documents have in common: counts, ids, times and digests. */
 
-import { parseId, type UploadId } from '../../../base/ids.ts';
 import { dayMs } from '../../../base/units.ts';
-import { uriEncode } from '../../../clients/s3/sigv4/canonical.ts';
+import { uriEncode } from '../../../contracts/s3/sigv4/canonical.ts';
+import { parseId, type UploadId } from '../../../contracts/storage/ids.ts';
 import type { UploadPath } from '../../../store/object/store.ts';
 import { s3Error } from '../errors.ts';
 import type { ObjectTarget } from '../request.ts';

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import { runForTeam } from '../../../base/async/current-team.ts';
-import { threadTime } from '../../../base/async/thread-time.ts';
-import { byteSourceOf, type PooledBuffer } from '../../../base/byte-source.ts';
-import { copiesOf } from '../../../base/byte-stages.ts';
+import { byteSourceOf, type PooledBuffer } from '../../../base/streams/byte-source.ts';
+import { copiesOf } from '../../../base/streams/byte-stages.ts';
+import { runForTeam } from '../../../base/teams/current-team.ts';
+import { threadTime } from '../../../base/teams/thread-time.ts';
 import { KiB } from '../../../base/units.ts';
 import { FormReader } from './form-reader.ts';
 

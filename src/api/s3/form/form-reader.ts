@@ -6,10 +6,10 @@
 import type { Readable } from 'node:stream';
 import { Busboy } from '@fastify/busboy';
 import { Steps } from '../../../base/async/steps.ts';
-import { type ByteSource, byteSourceOf, type PooledBuffer, unpooled } from '../../../base/byte-source.ts';
-import { copiesOf } from '../../../base/byte-stages.ts';
 import { concatBytes, fromUtf8 } from '../../../base/bytes.ts';
 import { afterTurn } from '../../../base/clock.ts';
+import { type ByteSource, byteSourceOf, type PooledBuffer, unpooled } from '../../../base/streams/byte-source.ts';
+import { copiesOf } from '../../../base/streams/byte-stages.ts';
 import { KiB } from '../../../base/units.ts';
 import { s3Error } from '../errors.ts';
 

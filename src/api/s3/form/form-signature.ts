@@ -3,7 +3,7 @@
  * POST", Amazon S3 API reference. Version 2 is accepted because boto3 uses it by default.
  */
 import { createHmac } from 'node:crypto';
-import { parseAmzDate, type Scope, signingAlgorithm } from '../../../clients/s3/sigv4/canonical.ts';
+import { parseAmzDate, type Scope, signingAlgorithm } from '../../../contracts/s3/sigv4/canonical.ts';
 import { s3Error } from '../errors.ts';
 import { checkScopeDate, parseCredential } from '../signature/parse-signature.ts';
 import { checkAge, maxExpiresSeconds } from '../signature/presigned.ts';

@@ -7,8 +7,9 @@
  * 3. `putHead` turns the fields into headers.
  * 4. The file is stored. It is committed only if the rest of the form is in order.
  */
-import { type ByteSource, byteSourceOf, type PooledBuffer, unpooled } from '../../../base/byte-source.ts';
+
 import { utf8 } from '../../../base/bytes.ts';
+import { type ByteSource, byteSourceOf, type PooledBuffer, unpooled } from '../../../base/streams/byte-source.ts';
 import { maxKeyBytes } from '../../../store/object/names.ts';
 import { s3Error } from '../errors.ts';
 import { keyFromBytes, type ObjectTarget, type RequestHead } from '../request.ts';

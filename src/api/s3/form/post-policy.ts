@@ -3,7 +3,7 @@
  * never its value, which may be a key. Source: "POST Policy", Amazon S3 API reference.
  */
 import { fromUtf8 } from '../../../base/bytes.ts';
-import { parseIsoTime } from '../../../base/iso-time.ts';
+import { parseIsoTime } from '../../../base/text/iso-time.ts';
 import { s3Error } from '../errors.ts';
 import type { Form, SizeRange } from './form.ts';
 

@@ -11,12 +11,12 @@
  */
 
 import { LinkedAbort } from '../../../base/async/abort.ts';
-import type { Requester } from '../../../base/async/fair-shares.ts';
 import { Turnstile } from '../../../base/async/gather.ts';
-import { TeamQueue } from '../../../base/async/team-queue.ts';
-import type { ByteSource } from '../../../base/byte-source.ts';
-import { observed } from '../../../base/byte-stages.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { ByteSource } from '../../../base/streams/byte-source.ts';
+import { observed } from '../../../base/streams/byte-stages.ts';
+import type { Requester } from '../../../base/teams/fair-shares.ts';
+import { TeamQueue } from '../../../base/teams/team-queue.ts';
 import type { Transfer } from '../transfer-memory.ts';
 import type { HttpServerOptions } from './http-server.ts';
 import { LikelyClients } from './likely-clients.ts';

@@ -1,8 +1,8 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { threadTimeOf } from '../../../base/async/thread-time.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { ReadBudget } from '../../../base/read-budget.ts';
+import { ReadBudget } from '../../../base/net/read-budget.ts';
+import { threadTimeOf } from '../../../base/teams/thread-time.ts';
 import { KiB } from '../../../base/units.ts';
 import { defaultS3Limits } from '../limits.ts';
 import { ArrivingBody } from './arriving-body.ts';

@@ -6,10 +6,10 @@
  */
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
-import { ByteQueue, partOf } from '../../../base/byte-queue.ts';
-import type { ByteSink, ByteSource } from '../../../base/byte-source.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { ReadBudget } from '../../../base/read-budget.ts';
+import type { ReadBudget } from '../../../base/net/read-budget.ts';
+import { ByteQueue, partOf } from '../../../base/streams/byte-queue.ts';
+import type { ByteSink, ByteSource } from '../../../base/streams/byte-source.ts';
 import type { ClientWait } from './transport.ts';
 
 type Feeder = {

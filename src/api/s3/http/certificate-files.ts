@@ -1,9 +1,10 @@
 /** Reads the certificate files of the S3 API, and reads them again when they change. */
-import { readAuthorities } from '../../../base/authorities-file.ts';
+
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { BackgroundJob, JobRules, JobRunner } from '../../../base/jobs/runner.ts';
+import { readAuthorities } from '../../../base/net/authorities-file.ts';
 import type { Log } from '../../../base/observe/log.ts';
-import { readTextFile } from '../../../base/text-file.ts';
+import { readTextFile } from '../../../base/text/text-file.ts';
 import { findFlaw } from './certificate-flaws.ts';
 import { type Certificate, checkCertificate } from './http-server.ts';
 

@@ -5,7 +5,7 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { RequestId } from '../../../base/ids.ts';
+import type { RequestId } from '../../../contracts/storage/ids.ts';
 import { s3Error, toFailure } from '../errors.ts';
 import type { S3Limits } from '../limits.ts';
 import { writeErrorXml } from '../xml.ts';

@@ -1,8 +1,8 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { startTestS3Api } from '../../../../test/support/s3-api.ts';
-import { currentTeam } from '../../../base/async/current-team.ts';
 import { seededRandom } from '../../../base/random.ts';
+import { currentTeam } from '../../../base/teams/current-team.ts';
 import { type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { MemoryKv } from '../../../store/kv/memory/memory-kv.ts';
 

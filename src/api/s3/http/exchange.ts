@@ -3,13 +3,13 @@
  */
 
 import { throwIfAborted } from '../../../base/async/abort.ts';
-import { runRequest } from '../../../base/async/current-team.ts';
-import type { Requester } from '../../../base/async/fair-shares.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
-import { isHeaderName, isHeaderValue } from '../../../base/header-syntax.ts';
-import { splitTarget } from '../../../clients/s3/sigv4/canonical.ts';
+import { isHeaderName, isHeaderValue } from '../../../base/net/header-syntax.ts';
+import { runRequest } from '../../../base/teams/current-team.ts';
+import type { Requester } from '../../../base/teams/fair-shares.ts';
+import { splitTarget } from '../../../contracts/s3/sigv4/canonical.ts';
 import type { CorsHeaders } from '../cors.ts';
 import { planInsteadOf } from '../edge-requests.ts';
 import { s3Error, toFailure } from '../errors.ts';

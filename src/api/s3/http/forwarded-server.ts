@@ -2,11 +2,11 @@
 
 import { PassThrough } from 'node:stream';
 import { abortedError, LinkedAbort, raceAbort } from '../../../base/async/abort.ts';
-import { type ByteSource, byteSourceOf, type PooledBuffer } from '../../../base/byte-source.ts';
 import { hex } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { idBytes, type RequestId } from '../../../base/ids.ts';
 import { systemRandom } from '../../../base/random.ts';
+import { type ByteSource, byteSourceOf, type PooledBuffer } from '../../../base/streams/byte-source.ts';
+import { idBytes, type RequestId } from '../../../contracts/storage/ids.ts';
 import type { Forward, ForwardedRequest } from '../../../store/object/forwarded-request.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
 import { type Client, maxOtherAddresses, validAddress } from '../trusted-proxies.ts';

@@ -20,11 +20,11 @@ import {
   Server as TlsServer,
 } from 'node:tls';
 import { assert } from '../../../base/assert.ts';
-import { threadTime } from '../../../base/async/thread-time.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { listenBacklog, paceHandshakes } from '../../../base/handshakes.ts';
-import type { RequestId } from '../../../base/ids.ts';
+import { listenBacklog, paceHandshakes } from '../../../base/net/handshakes.ts';
+import { threadTime } from '../../../base/teams/thread-time.ts';
+import type { RequestId } from '../../../contracts/storage/ids.ts';
 import type { S3Limits } from '../limits.ts';
 import type { S3Api } from '../s3-api.ts';
 import type { ConsoleAddress } from './browser-landing.ts';

@@ -2,10 +2,11 @@
  * An edge cannot verify the keys of applications, so it guesses from the site's earlier answers who has sent a request.
  * The guess decides only the order in which requests are sent for verification. Nothing is charged or refused by it.
  */
-import { shareOf } from '../../../base/async/fair-shares.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
-import { anonymousTeam } from '../../../base/team.ts';
+
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
+import { shareOf } from '../../../base/teams/fair-shares.ts';
+import { anonymousTeam } from '../../../base/teams/team.ts';
 
 /** `accessKeyId` is not verified. */
 type Sender = { readonly connection: object; readonly address: string; readonly accessKeyId: string | undefined };

@@ -6,8 +6,8 @@
  * A team that has less than its share of the running requests starts at once, because those of the others may hang.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { TeamQueue } from '../../../base/async/team-queue.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { TeamQueue } from '../../../base/teams/team-queue.ts';
 import type { S3Limits } from '../limits.ts';
 
 type LoadOptions = {

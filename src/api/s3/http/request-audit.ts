@@ -5,7 +5,7 @@
 
 import { throwIfAborted } from '../../../base/async/abort.ts';
 import type { AuditEntry, AuditLog, AuditRoom } from '../../../base/observe/audit.ts';
-import { anonymousTeam } from '../../../base/team.ts';
+import { anonymousTeam } from '../../../base/teams/team.ts';
 import type { BeginAccessChange } from '../access-changes.ts';
 import { type S3Code, s3Codes } from '../errors.ts';
 import type { ObjectAudit, ObjectResult } from '../operation.ts';

@@ -1,7 +1,7 @@
 /** What an HTTP server reports about each request. */
 
 import type { CopysetError } from '../../../base/errors.ts';
-import type { Action } from '../../../store/access/action.ts';
+import type { Action } from '../../../contracts/policy/action.ts';
 import type { ObjectAccess } from '../access-changes.ts';
 import type { ObjectResult, Reply } from '../operation.ts';
 import type { Target } from '../request.ts';

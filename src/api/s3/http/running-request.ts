@@ -1,10 +1,10 @@
 /** What an exchange and its handlers know about one request: who sent it, where it waits, and what the logs get. */
 
-import { assignRequestTo } from '../../../base/async/current-team.ts';
-import type { Requester } from '../../../base/async/fair-shares.ts';
-import { threadTime } from '../../../base/async/thread-time.ts';
-import type { RequestId } from '../../../base/ids.ts';
-import { splitTarget } from '../../../clients/s3/sigv4/canonical.ts';
+import { assignRequestTo } from '../../../base/teams/current-team.ts';
+import type { Requester } from '../../../base/teams/fair-shares.ts';
+import { threadTime } from '../../../base/teams/thread-time.ts';
+import { splitTarget } from '../../../contracts/s3/sigv4/canonical.ts';
+import type { RequestId } from '../../../contracts/storage/ids.ts';
 import { anonymous, type Identity } from '../../../store/access/credentials.ts';
 import { requesterOf } from '../../../store/access/teams.ts';
 import type { EdgeRoute } from '../edge-requests.ts';

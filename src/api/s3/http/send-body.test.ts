@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { BlockMemory, give } from '../../../base/block-memory.ts';
-import type { PooledBuffer } from '../../../base/byte-source.ts';
+import { BlockMemory, give } from '../../../base/memory/block-memory.ts';
+import type { PooledBuffer } from '../../../base/streams/byte-source.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { bodyFromPieces } from '../../../store/object/send/read-pieces.ts';
 import { sendBuffers } from './send-body.ts';

@@ -6,12 +6,12 @@
 
 import { assert, present } from '../../../base/assert.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';
-import type { PooledBuffer } from '../../../base/byte-source.ts';
 import { utf8 } from '../../../base/bytes.ts';
-import type { FileSpan } from '../../../base/libc.ts';
-import { type FilePiece, lengthOf } from '../../../base/piece.ts';
+import type { FileSpan } from '../../../base/os/libc.ts';
+import type { PooledBuffer } from '../../../base/streams/byte-source.ts';
 import { minFileRangeBytes } from '../../../store/object/content/block-sizes.ts';
 import { buffersOf, scratchCopy } from '../../../store/object/send/read-pieces.ts';
+import { type FilePiece, lengthOf } from '../../../store/replica/piece.ts';
 import type { BuffersBody, Reply, ReplyBody } from '../operation.ts';
 import { declaration } from '../xml.ts';
 import type { BodySink } from './transport.ts';

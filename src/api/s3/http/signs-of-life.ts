@@ -8,7 +8,7 @@
 import { readSync } from 'node:fs';
 import type { Awaitable } from '../../../base/async/promises.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { type FileSpan, libc } from '../../../base/libc.ts';
+import { type FileSpan, libc } from '../../../base/os/libc.ts';
 import type { S3Limits } from '../limits.ts';
 import type { RequestHead } from '../request.ts';
 import { proxyHeaders } from '../trusted-proxies.ts';

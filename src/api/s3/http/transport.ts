@@ -6,11 +6,11 @@
  */
 
 import type { Awaitable } from '../../../base/async/promises.ts';
-import type { ByteSource } from '../../../base/byte-source.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { FileSpan } from '../../../base/libc.ts';
-import type { ReadBudget } from '../../../base/read-budget.ts';
+import type { ReadBudget } from '../../../base/net/read-budget.ts';
+import type { FileSpan } from '../../../base/os/libc.ts';
+import type { ByteSource } from '../../../base/streams/byte-source.ts';
 import type { ForwardedReply } from '../../../store/object/forwarded-request.ts';
 import type { S3Limits } from '../limits.ts';
 import type { RequestHead } from '../request.ts';

@@ -3,9 +3,9 @@
  * supported for buckets and objects. Any other grant needs a bucket policy.
  */
 
-import { type CannedAcl, cannedAcls, type ObjectOwnership, objectOwnerships } from '../../../base/acl.ts';
 import { totalBytes } from '../../../base/bytes.ts';
-import type { Action, ConditionValues } from '../../../store/access/action.ts';
+import type { Action, ConditionValues } from '../../../contracts/policy/action.ts';
+import { type CannedAcl, cannedAcls, type ObjectOwnership, objectOwnerships } from '../../../contracts/s3/acl.ts';
 import { isPublicAcl } from '../../../store/access/decide.ts';
 import type { BucketInfo } from '../../../store/object/store.ts';
 import { readDocument } from '../body.ts';

@@ -4,7 +4,7 @@
  * S3's.
  */
 import { encodeInSteps } from '../../../base/async/steps.ts';
-import { objectPieces } from '../../../base/json.ts';
+import { objectPieces } from '../../../base/text/json.ts';
 import type { LockInfo } from '../../../store/object/app-lock-contract.ts';
 import { s3Error } from '../errors.ts';
 import { printFence } from '../fields/fence.ts';

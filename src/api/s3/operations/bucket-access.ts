@@ -5,8 +5,8 @@
  */
 
 import { utf8 } from '../../../base/bytes.ts';
+import { parsePolicy } from '../../../contracts/policy/policy.ts';
 import { isPublicAcl } from '../../../store/access/decide.ts';
-import { parsePolicy } from '../../../store/access/policy.ts';
 import { readDocument, readText } from '../body.ts';
 import { ignoresPublicAcls, isPublic, parsePublicAccessBlock } from '../bucket-rules.ts';
 import { parseCors } from '../cors.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { errorCode, startTestS3Api } from '../../../../test/support/s3-api.ts';
-import { type BucketId, newId } from '../../../base/ids.ts';
+import { type BucketId, newId } from '../../../contracts/storage/ids.ts';
 import { maxBuckets } from '../../../store/catalog/bucket-count.ts';
 import { addBucket, findBucket } from '../../../store/catalog/buckets.ts';
 

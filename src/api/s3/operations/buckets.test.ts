@@ -6,8 +6,8 @@ import {
   type TestS3Api,
   testAccountId,
 } from '../../../../test/support/s3-api.ts';
-import { type BucketId, newId } from '../../../base/ids.ts';
 import { systemRandom } from '../../../base/random.ts';
+import { type BucketId, newId } from '../../../contracts/storage/ids.ts';
 import { addBucket, findBucket } from '../../../store/catalog/buckets.ts';
 
 let s3Api: TestS3Api;

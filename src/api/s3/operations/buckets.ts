@@ -1,11 +1,11 @@
 /** Operations on buckets themselves, their versioning, and configurations that the store does not support. */
 
-import type { CannedAcl } from '../../../base/acl.ts';
 import { totalBytes } from '../../../base/bytes.ts';
 import { isCopysetError } from '../../../base/errors.ts';
-import type { Action } from '../../../store/access/action.ts';
+import type { Action } from '../../../contracts/policy/action.ts';
+import { parsePolicy } from '../../../contracts/policy/policy.ts';
+import type { CannedAcl } from '../../../contracts/s3/acl.ts';
 import { isPublicAcl } from '../../../store/access/decide.ts';
-import { parsePolicy } from '../../../store/access/policy.ts';
 import type { BucketInfo, NewBucket, Tags } from '../../../store/object/store.ts';
 import { readDocument } from '../body.ts';
 import { ignoresPublicAcls, isPublic } from '../bucket-rules.ts';

@@ -3,9 +3,9 @@
  * need the permissions of lifecycle rules. Replies are JSON, and errors are S3's.
  */
 
-import { commitKey } from '../../../base/checkpoints/commit-keys.ts';
-import type { CheckpointRule, CheckpointRuleChange, CommitRequest } from '../../../base/checkpoints/contract.ts';
-import { parentFolder } from '../../../base/last-files/names.ts';
+import { commitKey } from '../../../contracts/checkpoints/commit-keys.ts';
+import type { CheckpointRule, CheckpointRuleChange, CommitRequest } from '../../../contracts/checkpoints/contract.ts';
+import { parentFolder } from '../../../contracts/checkpoints/last-files/names.ts';
 import { checkKey } from '../../../store/object/names.ts';
 import { readDocument } from '../body.ts';
 import { s3Error } from '../errors.ts';

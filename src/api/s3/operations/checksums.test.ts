@@ -5,7 +5,7 @@ import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { elementTexts, errorCode, startTestS3Api, type TestS3Api, testKey } from '../../../../test/support/s3-api.ts';
 import type { HeaderList } from '../../../../test/support/s3-signer.ts';
-import { checksumKinds, startChecksum } from '../../../base/checksum.ts';
+import { checksumKinds, startChecksum } from '../../../contracts/s3/checksum.ts';
 
 let s3Api: TestS3Api;
 

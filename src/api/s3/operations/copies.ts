@@ -1,7 +1,7 @@
 /** Copies objects and parts. A copy refers to the same blocks as its source. */
 
 import { isCopysetError } from '../../../base/errors.ts';
-import type { Action, ConditionValues } from '../../../store/access/action.ts';
+import type { Action, ConditionValues } from '../../../contracts/policy/action.ts';
 import type { Announcement } from '../../../store/object/announcement.ts';
 import type { CustomerKey } from '../../../store/object/encryption/encryption.ts';
 import type { CopyOptions, ObjectInfo, ObjectPath, RangeRequest } from '../../../store/object/store.ts';

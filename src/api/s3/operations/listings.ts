@@ -1,7 +1,7 @@
 /** Lists the objects and versions of a bucket. */
 
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
-import type { ConditionValues } from '../../../store/access/action.ts';
+import type { ConditionValues } from '../../../contracts/policy/action.ts';
 import type {
   ListedObject,
   ListPage,

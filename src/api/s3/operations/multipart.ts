@@ -1,7 +1,7 @@
 /** Multipart uploads (docs.aws.amazon.com/AmazonS3/latest/userguide/mpuoverview.html). */
 
+import { type Computation, mapping } from '../../../base/async/computation.ts';
 import { computeInSteps } from '../../../base/async/steps.ts';
-import { type Computation, mapping } from '../../../base/computation.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import type { Announcement } from '../../../store/object/announcement.ts';
 import type {

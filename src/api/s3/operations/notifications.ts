@@ -3,8 +3,8 @@
  * configured; it names one like a queue. Source: "Amazon S3 Event Notifications", Amazon S3 User Guide.
  */
 import { hex, utf8 } from '../../../base/bytes.ts';
-import { sha256 } from '../../../base/hash.ts';
-import { coversEvent, eventNames, type NotificationRule, rulesOverlap } from '../../../base/notifications.ts';
+import { sha256 } from '../../../base/hash/hash.ts';
+import { coversEvent, eventNames, type NotificationRule, rulesOverlap } from '../../../contracts/s3/notifications.ts';
 import { readDocument } from '../body.ts';
 import { s3Error } from '../errors.ts';
 import { type AnyOperation, emptyReply, type Operation, xmlReply } from '../operation.ts';

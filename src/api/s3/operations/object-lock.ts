@@ -1,7 +1,7 @@
 /** The object lock setting of buckets, and the retention and legal hold of versions. */
 
-import type { DefaultRetention, ObjectLockSetting, VersionLock } from '../../../base/object-lock.ts';
-import type { Action } from '../../../store/access/action.ts';
+import type { Action } from '../../../contracts/policy/action.ts';
+import type { DefaultRetention, ObjectLockSetting, VersionLock } from '../../../contracts/s3/object-lock.ts';
 import { readDocument } from '../body.ts';
 import { accessDenied, s3Error } from '../errors.ts';
 import {

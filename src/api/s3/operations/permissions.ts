@@ -1,8 +1,8 @@
 /** The permissions and policy condition values that several operations have in common. */
 
 import { isCopysetError } from '../../../base/errors.ts';
-import { isDocumentKey } from '../../../clients/hub/format/layout.ts';
-import type { Action, ConditionValues } from '../../../store/access/action.ts';
+import { isDocumentKey } from '../../../contracts/hub/layout.ts';
+import type { Action, ConditionValues } from '../../../contracts/policy/action.ts';
 import type { WriteCondition } from '../../../store/object/store.ts';
 import { writeCondition } from '../fields/conditions.ts';
 import { encryptionValues, newEncryption } from '../fields/encryption.ts';

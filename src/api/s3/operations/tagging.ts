@@ -1,7 +1,7 @@
 /** Tags of buckets and objects (docs.aws.amazon.com/AmazonS3/latest/userguide/object-tagging.html). */
 
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
-import { percentDecode, queryPairs } from '../../../clients/s3/sigv4/canonical.ts';
+import { percentDecode, queryPairs } from '../../../contracts/s3/sigv4/canonical.ts';
 import type { Tags } from '../../../store/object/store.ts';
 import { readDocument } from '../body.ts';
 import { accessDenied, s3Error } from '../errors.ts';

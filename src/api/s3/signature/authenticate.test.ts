@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { emptySha256, type HeaderList, sha256Hex, sign } from '../../../../test/support/s3-signer.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { parseAmzDate, splitTarget } from '../../../clients/s3/sigv4/canonical.ts';
+import { parseAmzDate, splitTarget } from '../../../contracts/s3/sigv4/canonical.ts';
 import { rootCredentials, rootIdentity } from '../../../store/access/credentials.ts';
 import { type S3Code, toFailure } from '../errors.ts';
 import { HeaderFields, parseQuery, type RequestHead } from '../request.ts';

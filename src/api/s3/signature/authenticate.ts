@@ -1,17 +1,17 @@
 /** Verifies the signature of a request. A request may use only one method of authentication. */
 
-import { isWellFormedKeyId } from '../../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { fromUtf8 } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { isWellFormedKeyId } from '../../../contracts/s3/access-key-syntax.ts';
 import {
   canonicalRequest,
   parseAmzDate,
   percentDecode,
   scopeText,
   stringToSign,
-} from '../../../clients/s3/sigv4/canonical.ts';
-import { type ChunkSeed, SigningKeyCache } from '../../../clients/s3/sigv4/signing-key.ts';
+} from '../../../contracts/s3/sigv4/canonical.ts';
+import { type ChunkSeed, SigningKeyCache } from '../../../contracts/s3/sigv4/signing-key.ts';
 import {
   anonymous,
   type Credential,

@@ -2,7 +2,7 @@ import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { sha256Hex, sign, signedChunks, unsignedChunks } from '../../../../test/support/s3-signer.ts';
 import { concatBytes, equalBytes, utf8 } from '../../../base/bytes.ts';
-import { deriveSigningKey } from '../../../clients/s3/sigv4/signing-key.ts';
+import { deriveSigningKey } from '../../../contracts/s3/sigv4/signing-key.ts';
 import { toFailure } from '../errors.ts';
 import { ChunkDecoder, type ChunkDecoderOptions, ChunkSignatures } from './aws-chunked.ts';
 

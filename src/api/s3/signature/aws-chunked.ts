@@ -2,12 +2,12 @@
 
 import type { Hash } from 'node:crypto';
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { ByteQueue, partOf } from '../../../base/byte-queue.ts';
-import type { ByteSink, ByteSource } from '../../../base/byte-source.ts';
 import { hex } from '../../../base/bytes.ts';
-import { sha256, startHash } from '../../../base/hash.ts';
-import { isHeaderName, isHeaderValue } from '../../../base/header-syntax.ts';
-import { ChunkChain, type ChunkSeed } from '../../../clients/s3/sigv4/signing-key.ts';
+import { sha256, startHash } from '../../../base/hash/hash.ts';
+import { isHeaderName, isHeaderValue } from '../../../base/net/header-syntax.ts';
+import { ByteQueue, partOf } from '../../../base/streams/byte-queue.ts';
+import type { ByteSink, ByteSource } from '../../../base/streams/byte-source.ts';
+import { ChunkChain, type ChunkSeed } from '../../../contracts/s3/sigv4/signing-key.ts';
 import { s3Error } from '../errors.ts';
 import { sameSignature } from './authenticate.ts';
 

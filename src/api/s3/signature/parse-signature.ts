@@ -2,10 +2,10 @@
  * Parses the signature of a request, from the Authorization header or the query, but does not verify it.
  */
 
-import { BoundedMap } from '../../../base/bounded-map.ts';
 import { fromUtf8 } from '../../../base/bytes.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import type { CopysetError } from '../../../base/errors.ts';
-import { amzDate, parseAmzDate, type Scope, signingAlgorithm } from '../../../clients/s3/sigv4/canonical.ts';
+import { amzDate, parseAmzDate, type Scope, signingAlgorithm } from '../../../contracts/s3/sigv4/canonical.ts';
 import { s3Error } from '../errors.ts';
 import { parseHttpTime } from '../fields/values.ts';
 import type { RequestHead } from '../request.ts';

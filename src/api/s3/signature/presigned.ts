@@ -11,7 +11,7 @@ import {
   queryPairs,
   signingAlgorithm,
   splitTarget,
-} from '../../../clients/s3/sigv4/canonical.ts';
+} from '../../../contracts/s3/sigv4/canonical.ts';
 import { s3Error } from '../errors.ts';
 import { checksumKindOf, isChecksumOfNothing } from '../fields/checksums.ts';
 import { isoTime } from '../fields/values.ts';

@@ -2,12 +2,13 @@
 
 import { hash } from 'node:crypto';
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { assignRequestTo } from '../../../base/async/current-team.ts';
-import type { ByteSource } from '../../../base/byte-source.ts';
-import { copiesOf } from '../../../base/byte-stages.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
-import { splitTarget } from '../../../clients/s3/sigv4/canonical.ts';
+import type { ByteSource } from '../../../base/streams/byte-source.ts';
+import { copiesOf } from '../../../base/streams/byte-stages.ts';
+import { assignRequestTo } from '../../../base/teams/current-team.ts';
+import { StepBudget } from '../../../contracts/policy/step-budget.ts';
+import { splitTarget } from '../../../contracts/s3/sigv4/canonical.ts';
 import {
   type FoundRole,
   findRole,
@@ -17,7 +18,6 @@ import {
   type Session,
 } from '../../../store/access/credentials.ts';
 import { mayAssumeRoles } from '../../../store/access/decide.ts';
-import { StepBudget } from '../../../store/access/step-budget.ts';
 import { teamOf } from '../../../store/access/teams.ts';
 import { type Grant, issueTemporaryCredentials } from '../../../store/access/temporary-credentials.ts';
 import { describeClaims, holderOf, isTrusted, type JwtClaims } from '../../openid/jwt-claims.ts';

@@ -1,9 +1,9 @@
 /** Reads what the commands for backups have in common: the URL, the key and the choice of a snapshot. */
 
-import { absoluteLocation } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { BackupLocation, SnapshotChoice } from '../../../clients/admin/backup-service.ts';
 import type { CommandContext } from '../../../clients/terminal/command.ts';
+import type { BackupLocation, SnapshotChoice } from '../../../contracts/admin/backup-service.ts';
+import { absoluteLocation } from '../../../contracts/storage/volume-location.ts';
 import { readBackupKey } from '../../../server/server-options.ts';
 import { locationOnServer } from '../../connect-admin.ts';
 import { parseTime } from '../../parse-time.ts';

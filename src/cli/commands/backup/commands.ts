@@ -2,13 +2,13 @@
 import { open } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { systemClock } from '../../../base/clock.ts';
-import { counted } from '../../../base/counted.ts';
 import { newCheckedKey } from '../../../base/encryption/checked-text.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
-import type { SnapshotStatus } from '../../../clients/admin/backup-service.ts';
+import { counted } from '../../../base/text/counted.ts';
 import { type Command, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, printBytes, printCount, printTable } from '../../../clients/terminal/print.ts';
+import type { SnapshotStatus } from '../../../contracts/admin/backup-service.ts';
 import { choiceOf, choiceOptions, complete, keyOptions, locationOf } from './arguments.ts';
 import { showContents } from './contents.ts';
 import { followBackupJob } from './follow.ts';

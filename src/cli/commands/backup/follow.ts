@@ -1,5 +1,5 @@
-import type { BackupProgress, BackupResult } from '../../../clients/admin/backup-service.ts';
 import type { CommandContext, ExitCode } from '../../../clients/terminal/command.ts';
+import type { BackupProgress, BackupResult } from '../../../contracts/admin/backup-service.ts';
 import { followProgress } from '../../progress.ts';
 import { bar } from '../../transfer/transfer-progress.ts';
 

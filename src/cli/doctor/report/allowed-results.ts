@@ -4,7 +4,7 @@
  * other string is left out, unless its field is listed here.
  */
 import generated from '../../../api/admin/http/generated/results.json' with { type: 'json' };
-import type { OperationName } from '../../../clients/admin/operations.ts';
+import type { OperationName } from '../../../contracts/admin/operations.ts';
 import type { ProgramText } from './program-text.ts';
 
 type Schema = {

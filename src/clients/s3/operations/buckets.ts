@@ -2,10 +2,10 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { startHash } from '../../../base/hash.ts';
+import { startHash } from '../../../base/hash/hash.ts';
 import { hourMs } from '../../../base/units.ts';
+import { percentDecode } from '../../../contracts/s3/sigv4/canonical.ts';
 import type { S3Bucket, S3BucketSetting, S3Client, S3ListedObject, S3ListPage, S3ListQuery } from '../client.ts';
-import { percentDecode } from '../sigv4/canonical.ts';
 import type { RequestSender } from '../wire/request-sender.ts';
 import type { S3Response } from '../wire/response.ts';
 import { childrenOf, escapeXml, findText, requestDocument, textOf, type XmlNode } from '../wire/xml.ts';

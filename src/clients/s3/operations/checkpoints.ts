@@ -1,9 +1,9 @@
 /** Copyset's own operations on checkpoints and their rules. docs/checkpoints.md describes the requests. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { utf8 } from '../../../base/bytes.ts';
-import type { CheckpointRule, CommitRequest, CommitResult } from '../../../base/checkpoints/contract.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
+import type { CheckpointRule, CommitRequest, CommitResult } from '../../../contracts/checkpoints/contract.ts';
 import type { S3Client, S3SiteOptions } from '../client.ts';
 import type { RequestSender, S3Request } from '../wire/request-sender.ts';
 import type { S3Response } from '../wire/response.ts';

@@ -1,7 +1,7 @@
 /** Checksums in headers and documents. Source: "Checking object integrity", Amazon S3 User Guide. */
-import { type ChecksumKind, checksumBytes, checksumKinds } from '../../../base/checksum.ts';
+import { type ChecksumKind, checksumBytes, checksumKinds } from '../../../contracts/s3/checksum.ts';
+import type { HeaderPair } from '../../../contracts/s3/sigv4/sign.ts';
 import type { S3Checksum, S3UploadChecksum } from '../client.ts';
-import type { HeaderPair } from '../sigv4/sign.ts';
 import type { S3Response } from '../wire/response.ts';
 import { findText, type XmlNode } from '../wire/xml.ts';
 

@@ -1,10 +1,11 @@
 /** The headers that describe an object, in requests and responses. */
-import { decodeWords, encodeWords } from '../../../base/encoded-words.ts';
+
 import { CopysetError } from '../../../base/errors.ts';
-import { isHeaderName, isHeaderValue } from '../../../base/header-syntax.ts';
+import { isHeaderName, isHeaderValue } from '../../../base/net/header-syntax.ts';
+import { decodeWords, encodeWords } from '../../../contracts/s3/encoded-words.ts';
+import { uriEncode } from '../../../contracts/s3/sigv4/canonical.ts';
+import type { HeaderPair } from '../../../contracts/s3/sigv4/sign.ts';
 import type { S3Condition, S3NewObject, S3ObjectHeaders, S3ObjectInfo } from '../client.ts';
-import { uriEncode } from '../sigv4/canonical.ts';
-import type { HeaderPair } from '../sigv4/sign.ts';
 import type { S3Response } from '../wire/response.ts';
 
 const metadataPrefix = 'x-amz-meta-';

@@ -1,7 +1,7 @@
 /** The retention and the legal hold of a version. Source: "Locking objects with Object Lock", Amazon S3 User Guide. */
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { startHash } from '../../../base/hash.ts';
-import { type Retention, retentionModes } from '../../../base/object-lock.ts';
+import { startHash } from '../../../base/hash/hash.ts';
+import { type Retention, retentionModes } from '../../../contracts/s3/object-lock.ts';
 import type { S3Client, S3Path, S3VersionOptions } from '../client.ts';
 import type { RequestSender } from '../wire/request-sender.ts';
 import { findText, requestDocument, type XmlNode } from '../wire/xml.ts';

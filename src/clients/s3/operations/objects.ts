@@ -5,7 +5,9 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
-import { startHash } from '../../../base/hash.ts';
+import { startHash } from '../../../base/hash/hash.ts';
+import { uriEncode } from '../../../contracts/s3/sigv4/canonical.ts';
+import type { HeaderPair } from '../../../contracts/s3/sigv4/sign.ts';
 import type {
   S3Body,
   S3Client,
@@ -26,8 +28,6 @@ import type {
   S3Tags,
   S3VersionOptions,
 } from '../client.ts';
-import { uriEncode } from '../sigv4/canonical.ts';
-import type { HeaderPair } from '../sigv4/sign.ts';
 import type { RequestSender, S3Request } from '../wire/request-sender.ts';
 import { responseError, type S3Response } from '../wire/response.ts';
 import { childrenOf, escapeXml, findText, fitsXml, requestDocument, textOf, type XmlNode } from '../wire/xml.ts';

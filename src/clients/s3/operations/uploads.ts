@@ -4,8 +4,8 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import type { HeaderPair } from '../../../contracts/s3/sigv4/sign.ts';
 import type { S3Client, S3CompletedPart, S3ListedPart, S3Upload, S3UploadPath } from '../client.ts';
-import type { HeaderPair } from '../sigv4/sign.ts';
 import type { RequestSender, S3Request } from '../wire/request-sender.ts';
 import { childrenOf, escapeXml, findText, requestDocument, textOf, type XmlNode } from '../wire/xml.ts';
 import { type TextReader, textReader } from './buckets.ts';

@@ -1,6 +1,6 @@
 /** Endpoint URLs, and the host and path of buckets and objects at an endpoint. */
 import { CopysetError } from '../../../base/errors.ts';
-import { uriEncode } from '../sigv4/canonical.ts';
+import { uriEncode } from '../../../contracts/s3/sigv4/canonical.ts';
 
 export type Endpoint = {
   readonly isSecure: boolean;

@@ -7,8 +7,8 @@ import { request as secureRequest } from 'node:https';
 import { abortedError, anySignal, type CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { http } from '../../../base/node-http.ts';
-import type { HeaderPair } from '../sigv4/sign.ts';
+import { http } from '../../../base/net/node-http.ts';
+import type { HeaderPair } from '../../../contracts/s3/sigv4/sign.ts';
 import { S3Response, transportError } from './response.ts';
 
 export type OutgoingRequest = {

@@ -6,10 +6,10 @@
 import type { Hash } from 'node:crypto';
 import { hex, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { sha256, startHash } from '../../../base/hash.ts';
+import { sha256, startHash } from '../../../base/hash/hash.ts';
+import type { HeaderPair } from '../../../contracts/s3/sigv4/sign.ts';
+import { ChunkChain, type ChunkSeed, signedChunksPayload } from '../../../contracts/s3/sigv4/signing-key.ts';
 import type { S3Body, S3StreamBody } from '../client.ts';
-import type { HeaderPair } from '../sigv4/sign.ts';
-import { ChunkChain, type ChunkSeed, signedChunksPayload } from '../sigv4/signing-key.ts';
 
 export type Payload = {
   /** The value of x-amz-content-sha256. */

@@ -6,14 +6,20 @@ import { Agent as SecureAgent } from 'node:https';
 import { anySignal, type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { retry } from '../../../base/async/retry.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
-import { BodyReader, type BodyRequest } from '../../../base/body-reader.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { http } from '../../../base/node-http.ts';
+import { BodyReader, type BodyRequest } from '../../../base/net/body-reader.ts';
+import { http } from '../../../base/net/node-http.ts';
 import type { Random } from '../../../base/random.ts';
+import { uriEncode } from '../../../contracts/s3/sigv4/canonical.ts';
+import {
+  type HeaderPair,
+  presignTarget,
+  type SignedHeaders,
+  type Signer,
+  signHeaders,
+} from '../../../contracts/s3/sigv4/sign.ts';
 import { defaultS3ClientLimits, type S3Body, type S3ClientLimits, type S3ClientOptions } from '../client.ts';
-import { uriEncode } from '../sigv4/canonical.ts';
-import { type HeaderPair, presignTarget, type SignedHeaders, type Signer, signHeaders } from '../sigv4/sign.ts';
 import { type Endpoint, locate, parseEndpoint } from './endpoint.ts';
 import { exchange, type Transport } from './exchange.ts';
 import { type Payload, payloadOf } from './payload.ts';

@@ -6,9 +6,9 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
 import { assert } from '../../../base/assert.ts';
-import { give } from '../../../base/block-memory.ts';
 import { concatBytes, copyInto } from '../../../base/bytes.ts';
 import { CopysetError, type ErrorCode, isCopysetError, toCopysetError } from '../../../base/errors.ts';
+import { give } from '../../../base/memory/block-memory.ts';
 import { parseXml, type XmlNode } from './xml.ts';
 
 export type ResponseParts = {

@@ -2,7 +2,7 @@
 import { SaxesParser } from 'saxes';
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { buildXmlTree } from '../../../base/xml-tree.ts';
+import { buildXmlTree } from '../../../base/text/xml-tree.ts';
 
 export type XmlNode = { readonly name: string; readonly children: XmlNode[]; text: string };
 

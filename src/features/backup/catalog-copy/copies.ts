@@ -13,14 +13,14 @@
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
 import type { JobControl } from '../../../base/jobs/jobs.ts';
 import type { JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { dayMs, hourMs } from '../../../base/units.ts';
-import type { CatalogCopyStatus } from '../../../clients/admin/old-catalog.ts';
+import type { CatalogCopyStatus } from '../../../contracts/admin/old-catalog.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
+import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import { readDataKey, rootKeyIdOf } from '../../../store/access/data-key.ts';
 import { readNewestMark } from '../../../store/catalog/history.ts';
 import {

@@ -8,11 +8,11 @@
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
-import { isUrl } from '../../../base/config/volume-location.ts';
 import { throwIfBug } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
-import { diskNamesOfNew } from '../../../base/mounts.ts';
 import type { Log } from '../../../base/observe/log.ts';
+import { diskNamesOfNew } from '../../../base/os/mounts.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
+import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { VolumeEntry } from '../../../store/catalog/records/volume-entry.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import type { VolumeRegistry } from '../../../store/replica/volume-registry.ts';

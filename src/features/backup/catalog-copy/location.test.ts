@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { VolumeEntry } from '../../../store/catalog/records/volume-entry.ts';
 import { chooseDiskHolders } from './location.ts';
 

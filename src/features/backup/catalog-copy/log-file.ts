@@ -4,13 +4,13 @@
  * docs/formats/volume-file.md.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { ByteReader, ByteWriter } from '../../../base/byte-stream.ts';
 import { asBuffer, utf8 } from '../../../base/bytes.ts';
 import { decrypt, deriveKey, encrypt } from '../../../base/encryption/cipher.ts';
 import { isCopysetError } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import { systemRandom } from '../../../base/random.ts';
+import { ByteReader, ByteWriter } from '../../../base/streams/byte-stream.ts';
 import { MiB } from '../../../base/units.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import type { Disk, DiskFile } from '../../../store/disk/disk.ts';
 import { decodeChanges, encodeChanges } from '../../../store/kv/change-codec.ts';
 import type { Change } from '../../../store/kv/kv.ts';

@@ -1,8 +1,8 @@
 /** Reads the copy of the catalog that a volume keeps. It writes nothing there. */
 
-import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
-import { lowestFormatLevel } from '../../../base/format-level.ts';
+import { lowestFormatLevel } from '../../../contracts/storage/format-level.ts';
+import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { RecordKind } from '../../../store/catalog/codec/keys.ts';
 import { volumeCodec } from '../../../store/catalog/records/volume-entry.ts';
 import type { Put } from '../../../store/kv/kv.ts';

@@ -5,10 +5,10 @@
  * row makes it store a block twice, and each row that it finds has a checksum of its own.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { type BlockName, decodeBlockName, encodeBlockName } from '../../../base/block-name.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { crc32c } from '../../../base/hash.ts';
+import { crc32c } from '../../../base/hash/hash.ts';
+import { type BlockName, decodeBlockName, encodeBlockName } from '../../../contracts/storage/block-name.ts';
 import { deleteCache, inTransaction, openCache } from './local-database.ts';
 import type { PackEntry, PackIndex } from './pack.ts';
 

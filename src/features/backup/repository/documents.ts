@@ -12,7 +12,11 @@ import { deflateRaw, inflateRaw } from 'node:zlib';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { concatBytes, equalBytes, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { lowestFormatLevel, requireReleasedLevel, supportedFormatLevel } from '../../../base/format-level.ts';
+import {
+  lowestFormatLevel,
+  requireReleasedLevel,
+  supportedFormatLevel,
+} from '../../../contracts/storage/format-level.ts';
 import type { RepositoryFiles } from '../repository-files.ts';
 import type { Keys } from './seal.ts';
 

@@ -8,9 +8,14 @@
  *     index, size         the same bytes again
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { type BlockName, blockNameBytes, decodeBlockName, encodeBlockName } from '../../../base/block-name.ts';
 import { asBuffer, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { KiB } from '../../../base/units.ts';
+import {
+  type BlockName,
+  blockNameBytes,
+  decodeBlockName,
+  encodeBlockName,
+} from '../../../contracts/storage/block-name.ts';
 import { type FileKey, tagBytes } from './seal.ts';
 
 const sizeBytes = 4;

@@ -2,12 +2,12 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { InFlight, mapBounded } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
-import { BlockMemory, give } from '../../../base/block-memory.ts';
-import type { BlockName } from '../../../base/block-name.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
 import { emptyBytes, totalBytes } from '../../../base/bytes.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { isCopysetError } from '../../../base/errors.ts';
+import { BlockMemory, give } from '../../../base/memory/block-memory.ts';
 import { KiB, MiB } from '../../../base/units.ts';
+import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import { formerPackFile, formerPackOf } from '../../../store/migrations/backups.ts';
 import type { FileRange, RepositoryFiles } from '../repository-files.ts';
 import type { BlockIndex, Location, Pack } from './block-index.ts';

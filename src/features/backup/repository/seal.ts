@@ -10,10 +10,10 @@ import {
   type Decipheriv,
   type KeyObject,
 } from 'node:crypto';
-import { freeMemory } from '../../../base/block-memory.ts';
 import { copyInto } from '../../../base/bytes.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { freeMemory } from '../../../base/memory/block-memory.ts';
 import { KiB } from '../../../base/units.ts';
 
 export const tagBytes = 16;

@@ -3,7 +3,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { JobControl, JobRequest, Jobs } from '../../../base/jobs/jobs.ts';
-import type { BackupProgress, BackupResult } from '../../../clients/admin/backup-service.ts';
+import type { BackupProgress, BackupResult } from '../../../contracts/admin/backup-service.ts';
 import type { Damage } from '../snapshot.ts';
 
 export type BackupJob = JobControl & { report(result: BackupResult): void };

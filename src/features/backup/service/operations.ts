@@ -1,8 +1,8 @@
 /** The work of the jobs that back up, prune and drill. They record their results in the catalog. */
 
-import { counted } from '../../../base/counted.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
-import { describeKeys, type SnapshotChoice } from '../../../clients/admin/backup-service.ts';
+import { counted } from '../../../base/text/counted.ts';
+import { describeKeys, type SnapshotChoice } from '../../../contracts/admin/backup-service.ts';
 import { readStore } from '../../../store/catalog/format-level.ts';
 import { JobPosition } from '../../../store/catalog/job-positions.ts';
 import { readHighestToken } from '../../../store/catalog/lock-tokens.ts';

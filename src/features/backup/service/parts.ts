@@ -2,10 +2,10 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
-import type { StoreId } from '../../../base/ids.ts';
 import type { Jobs } from '../../../base/jobs/jobs.ts';
 import type { Log } from '../../../base/observe/log.ts';
-import type { JobProgress } from '../../../clients/admin/contract.ts';
+import type { JobProgress } from '../../../contracts/admin/contract.ts';
+import type { StoreId } from '../../../contracts/storage/ids.ts';
 import type { AccessKey, Account } from '../../../store/access/credentials.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import type { AddBucket } from '../restore-bucket.ts';

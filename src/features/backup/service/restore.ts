@@ -1,10 +1,10 @@
 /** The job that restores a bucket, a prefix or the whole store, and reports what it could not restore. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { counted } from '../../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
-import type { RestoreRequest } from '../../../clients/admin/backup-service.ts';
+import { counted } from '../../../base/text/counted.ts';
+import type { RestoreRequest } from '../../../contracts/admin/backup-service.ts';
 import { bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';

@@ -1,11 +1,16 @@
 /** Keeps the results of backups and drills in the catalog, and turns them into the status that every node shows. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { counted } from '../../../base/counted.ts';
 import { throwIfBug } from '../../../base/errors.ts';
+import { counted } from '../../../base/text/counted.ts';
 import { dayMs } from '../../../base/units.ts';
-import { type BackupStatus, describeKeys, isMasterKey, type RunStatus } from '../../../clients/admin/backup-service.ts';
-import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
+import {
+  type BackupStatus,
+  describeKeys,
+  isMasterKey,
+  type RunStatus,
+} from '../../../contracts/admin/backup-service.ts';
+import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
 import {
   type BackupRun,
   backupRunCodec,

@@ -1,15 +1,15 @@
 /** Finds the snapshot that an operator means, and checks it. This works without a store, too. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { counted } from '../../../base/counted.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
+import { counted } from '../../../base/text/counted.ts';
 import {
   describeKeys,
   type SnapshotChoice,
   type SnapshotList,
   type SnapshotStatus,
-} from '../../../clients/admin/backup-service.ts';
+} from '../../../contracts/admin/backup-service.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import type { KeySources } from '../../../store/object/context.ts';
 import { KeyCheck } from '../needed-keys.ts';

@@ -1,8 +1,8 @@
 /** The members that the site has listed, and their rank for each block. */
-import { give } from '../../../base/block-memory.ts';
-import type { BlockName } from '../../../base/block-name.ts';
-import type { ByteRange } from '../../../base/byte-range.ts';
-import { scorerOf } from '../../../base/rendezvous.ts';
+import { give } from '../../../base/memory/block-memory.ts';
+import type { BlockName } from '../../../contracts/storage/block-name.ts';
+import type { ByteRange } from '../../../contracts/storage/byte-range.ts';
+import { scorerOf } from '../../../contracts/storage/rendezvous.ts';
 import { maxManifestBytes } from '../../sites/blocks/download.ts';
 import type { MemberList } from '../site/messages.ts';
 import { Member, type MemberOptions, type ReadOptions } from './member.ts';

@@ -1,9 +1,9 @@
 /** Answers the calls of other members. Anyone with the edge's token may read every cached block. */
 import { present } from '../../../base/assert.ts';
-import { runForTeam } from '../../../base/async/current-team.ts';
-import { give } from '../../../base/block-memory.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { anonymousTeam } from '../../../base/team.ts';
+import { give } from '../../../base/memory/block-memory.ts';
+import { runForTeam } from '../../../base/teams/current-team.ts';
+import { anonymousTeam } from '../../../base/teams/team.ts';
 import type { RecordCodec } from '../../../store/catalog/codec/record.ts';
 import { checkKey } from '../../../store/object/names.ts';
 import type { RpcHandlers } from '../../../store/rpc/rpc.ts';

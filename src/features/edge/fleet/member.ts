@@ -1,12 +1,12 @@
 /** A member of the fleet as this one sees it: the connection to it, and whether it is being skipped. */
 import { throwIfAborted } from '../../../base/async/abort.ts';
-import { currentTeam } from '../../../base/async/current-team.ts';
-import { nameBlock } from '../../../base/block-name.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import type { Log } from '../../../base/observe/log.ts';
-import { seedOf } from '../../../base/rendezvous.ts';
-import type { MemberState } from '../../../clients/admin/edge-service.ts';
+import { currentTeam } from '../../../base/teams/current-team.ts';
+import type { MemberState } from '../../../contracts/admin/edge-service.ts';
+import { nameBlock } from '../../../contracts/storage/block-name.ts';
+import { seedOf } from '../../../contracts/storage/rendezvous.ts';
 import type { RpcCallOptions, RpcConnection } from '../../../store/rpc/rpc.ts';
 import type { ListedMember } from '../site/messages.ts';
 import { type LoadRequest, loadCall, maxTeamLength, type ReadRequest, readCall } from './messages.ts';

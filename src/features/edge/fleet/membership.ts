@@ -2,16 +2,17 @@
  * Makes an edge a member of its fleet. It opens the port for the other members, tells the site about itself, and stores
  * the site's list, so that members which restart during an outage still find each other.
  */
-import type { BlockMemory } from '../../../base/block-memory.ts';
+
 import { concatBytes, equalBytes, utf8 } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { type Address, address as addressType, printAddress } from '../../../base/config/value.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
-import { ipRange } from '../../../base/ip-range.ts';
 import type { BackgroundJob, JobRunner } from '../../../base/jobs/runner.ts';
+import type { BlockMemory } from '../../../base/memory/block-memory.ts';
+import { ipRange } from '../../../base/net/ip-range.ts';
 import type { Log } from '../../../base/observe/log.ts';
-import type { FleetAtMember, MemberState } from '../../../clients/admin/edge-service.ts';
+import type { FleetAtMember, MemberState } from '../../../contracts/admin/edge-service.ts';
 import type { MemberInfo } from '../../../store/catalog/records/edge-member.ts';
 import type { Disk } from '../../../store/disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../../store/disk/whole-file.ts';

@@ -14,12 +14,12 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
-import { TeamSemaphore } from '../../../base/async/team-semaphore.ts';
-import { giveAtEnd, moveOut } from '../../../base/block-memory.ts';
-import { hasName, nameHashOf } from '../../../base/block-name.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { giveAtEnd, moveOut } from '../../../base/memory/block-memory.ts';
+import { TeamSemaphore } from '../../../base/teams/team-semaphore.ts';
 import { KiB, MiB } from '../../../base/units.ts';
+import { hasName, nameHashOf } from '../../../contracts/storage/block-name.ts';
 import { takeArrival } from '../../../store/rpc/blocks/arrival-checksums.ts';
 import { checksumTable } from '../../../store/volume/stored-form.ts';
 import { maxManifestBytes } from '../../sites/blocks/download.ts';

@@ -1,6 +1,7 @@
 /** Limits the calls that one edge has running at one node, because each holds memory until its answer has been read. */
-import { TeamSemaphore } from '../../../base/async/team-semaphore.ts';
+
 import type { Clock } from '../../../base/clock.ts';
+import { TeamSemaphore } from '../../../base/teams/team-semaphore.ts';
 import { maxMembers } from '../../../store/catalog/records/edge-member.ts';
 import type { PeerMethod } from '../../sites/peers.ts';
 

@@ -1,9 +1,9 @@
 /** The warnings about edges. An edge has no data of its own, so none of its troubles is a problem for this site. */
 
 import { sh } from '../../../base/shell.ts';
-import type { EdgeStatus, MemberStatus } from '../../../clients/admin/edge-service.ts';
-import type { IssueCode } from '../../../clients/admin/issue-codes.ts';
-import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
+import type { EdgeStatus, MemberStatus } from '../../../contracts/admin/edge-service.ts';
+import type { IssueCode } from '../../../contracts/admin/issue-codes.ts';
+import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
 import { maxMembers } from '../../../store/catalog/records/edge-member.ts';
 import { printNames } from './pin-status.ts';
 

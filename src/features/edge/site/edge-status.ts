@@ -1,6 +1,6 @@
 /** What `status` at the upstream says about an edge and its members. All numbers are their own reports. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { EdgeStatus, MemberStatus } from '../../../clients/admin/edge-service.ts';
+import type { EdgeStatus, MemberStatus } from '../../../contracts/admin/edge-service.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import {
   type EdgeRecord,

@@ -8,9 +8,9 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { nodeName, readValue } from '../../../base/config/value.ts';
 import { CopysetError, throwIfBug, unlessNotFound } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import { dayMs } from '../../../base/units.ts';
-import type { EdgeGrant, EdgeService, EdgeStatus, NewEdge } from '../../../clients/admin/edge-service.ts';
+import type { EdgeGrant, EdgeService, EdgeStatus, NewEdge } from '../../../contracts/admin/edge-service.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { type Credentials, SecretBox } from '../../../store/access/credentials.ts';
 import { edgeOfKey, readerKeyOf, readerOf } from '../../../store/access/edge-keys.ts';
 import {

@@ -2,7 +2,7 @@
 import { equalBytes } from '../../../base/bytes.ts';
 import { address as addressType, printAddress } from '../../../base/config/value.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { isIpAddress, plainAddress } from '../../../base/ip-range.ts';
+import { isIpAddress, plainAddress } from '../../../base/net/ip-range.ts';
 import { KiB } from '../../../base/units.ts';
 import { edgeReportCodec } from '../../../store/catalog/records/edge.ts';
 import { type MemberRecord, memberCodec } from '../../../store/catalog/records/edge-member.ts';

@@ -1,5 +1,5 @@
 /** The call with which an edge follows its upstream. It also calls `blocks` and `forward`, under names of its own. */
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import {
   bytesField,
   flagField,

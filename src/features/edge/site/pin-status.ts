@@ -1,8 +1,8 @@
 /** Decides from the reports of an edge's machines how far its pins are loaded. */
 
 import { sh } from '../../../base/shell.ts';
-import type { EdgeStatus, PinObstacle, SitePinStatus } from '../../../clients/admin/edge-service.ts';
-import { type Issue, issue } from '../../../clients/admin/issues.ts';
+import type { EdgeStatus, PinObstacle, SitePinStatus } from '../../../contracts/admin/edge-service.ts';
+import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import type { PinsReport, SitePins } from '../../../store/catalog/records/edge-pins.ts';
 import { printPath } from './pin-path.ts';
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { BucketId } from '../../../base/ids.ts';
 import { KiB, MiB } from '../../../base/units.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import type { VersionRecord } from '../../../store/catalog/records/version.ts';
 import { contentOfPass, makePass, planForEdge } from './read-plans.ts';
 

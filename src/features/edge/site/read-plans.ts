@@ -12,11 +12,11 @@
 import { present } from '../../../base/assert.ts';
 import { concatBytes, hex, utf8 } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { memoize } from '../../../base/collections/memoize.ts';
 import { encryptedBytes } from '../../../base/encryption/chunks.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
-import { equalSignatures, hmacSha256 } from '../../../base/hash.ts';
-import type { BucketId } from '../../../base/ids.ts';
-import { memoize } from '../../../base/memoize.ts';
+import { equalSignatures, hmacSha256 } from '../../../base/hash/hash.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { blockRefField, listField, uintField } from '../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, required } from '../../../store/catalog/codec/record.ts';
 import type { Content, VersionRecord } from '../../../store/catalog/records/version.ts';

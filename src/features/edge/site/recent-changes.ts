@@ -8,10 +8,10 @@
  * 3. A member that is further behind reads from the catalog.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { runForTeam, serverTeam } from '../../../base/async/current-team.ts';
 import { shareNextCall } from '../../../base/async/shared-call.ts';
 import { equalBytes, totalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { runForTeam, serverTeam } from '../../../base/teams/current-team.ts';
 import { MiB } from '../../../base/units.ts';
 import type { Change, KvStatus } from '../../../store/kv/kv.ts';
 import { type ChangeSource, hashOfChange, revisionsPerRead, unlessCompacted } from './read-changes.ts';

@@ -12,11 +12,11 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { shareNextCall } from '../../../base/async/shared-call.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
 import { equalBytes, hex, utf8 } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { throwIfBug } from '../../../base/errors.ts';
-import { sha256 } from '../../../base/hash.ts';
+import { sha256 } from '../../../base/hash/hash.ts';
 import {
   type MemberRecord,
   maxMembers,

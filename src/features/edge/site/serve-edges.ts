@@ -11,11 +11,11 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { shareNextCall } from '../../../base/async/shared-call.ts';
 import { Steps } from '../../../base/async/steps.ts';
-import { TeamSemaphore } from '../../../base/async/team-semaphore.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
 import type { Counter } from '../../../base/observe/metrics/metrics.ts';
+import { TeamSemaphore } from '../../../base/teams/team-semaphore.ts';
 import { type EdgeSecret, readerKeyOf } from '../../../store/access/edge-keys.ts';
 import { fieldsFor } from '../../../store/catalog/bucket-travel.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';

@@ -2,7 +2,7 @@
 
 import type { Feature, Host } from '../../../api/admin/feature.ts';
 import { systemClock } from '../../../base/clock.ts';
-import type { EdgeService } from '../../../clients/admin/edge-service.ts';
+import type { EdgeService } from '../../../contracts/admin/edge-service.ts';
 import type { SharedListener } from '../../sites/start.ts';
 import { warnAboutEdge } from './edge-issues.ts';
 import { Edges } from './edges.ts';

@@ -10,12 +10,12 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import type { JobProgress } from '../../../base/jobs/job-progress.ts';
 import type { Random } from '../../../base/random.ts';
 import { cmd } from '../../../base/shell.ts';
 import { KiB } from '../../../base/units.ts';
-import type { SitePinStatus, WarmupFromSite } from '../../../clients/admin/edge-service.ts';
+import type { SitePinStatus, WarmupFromSite } from '../../../contracts/admin/edge-service.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
 import { allEdges, type EdgeRecord, edgeCodec, isGranted } from '../../../store/catalog/records/edge.ts';
 import { maxSitePins, noSitePins, type SitePin, sitePinsCodec } from '../../../store/catalog/records/edge-pins.ts';

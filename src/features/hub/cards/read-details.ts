@@ -1,14 +1,14 @@
 /** Finds the details of a revision. A card is read when a client asks, so older commits have details too. */
 
 import { Steps } from '../../../base/async/steps.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
+import { perThread } from '../../../base/collections/per-thread.ts';
 import { throwIfBug } from '../../../base/errors.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
-import { perThread } from '../../../base/per-thread.ts';
 import { MiB } from '../../../base/units.ts';
-import { type Details, parseDetails, printDetails } from '../../../clients/hub/format/details.ts';
-import { hashOf } from '../../../clients/hub/format/documents.ts';
-import { revisionPrefix } from '../../../clients/hub/format/layout.ts';
+import { type Details, parseDetails, printDetails } from '../../../contracts/hub/details.ts';
+import { hashOf } from '../../../contracts/hub/documents.ts';
+import { revisionPrefix } from '../../../contracts/hub/layout.ts';
 import { readBytes } from '../hub-bucket.ts';
 import { fileAt, type Revision } from '../lookup.ts';
 import type { HubCall } from '../route.ts';
@@ -33,7 +33,7 @@ export async function readDetails(call: HubCall, revision: Revision): Promise<De
   if (cached !== undefined) return parseDetails(cached);
   // A file that cannot be read must not keep clients from the other files of the revision.
   const texts = await Promise.all(files.map((each) => readBeginning(call, each).catch(throwIfBug)));
-  const { detailsOfFiles } = await import('../../../clients/hub/format/card.ts');
+  const { detailsOfFiles } = await import('../../../contracts/hub/card.ts');
   const steps = new Steps();
   if (steps.isPauseDue()) await steps.pause(call);
   // Another request may have parsed the same texts meanwhile.

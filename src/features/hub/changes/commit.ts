@@ -8,12 +8,13 @@
  * 4. One conditional write moves the branch and removes the entry. If the branch has moved meanwhile, step 3 is
  *    repeated for the files that differ. If the entry was discarded, the commit fails.
  */
+
+import { filtering } from '../../../base/async/computation.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import { computeInSteps, mapInSteps, Steps } from '../../../base/async/steps.ts';
 import { deadline } from '../../../base/clock.ts';
-import { filtering } from '../../../base/computation.ts';
 import { throwIfBug } from '../../../base/errors.ts';
-import { startHash } from '../../../base/hash.ts';
+import { startHash } from '../../../base/hash/hash.ts';
 import {
   type Commit,
   type HubFile,
@@ -21,8 +22,8 @@ import {
   lfsPointer,
   maxDocumentBytes,
   maxFiles,
-} from '../../../clients/hub/format/documents.ts';
-import { commitKey, hashMetadata, repositoryKey, revisionPrefix } from '../../../clients/hub/format/layout.ts';
+} from '../../../contracts/hub/documents.ts';
+import { commitKey, hashMetadata, repositoryKey, revisionPrefix } from '../../../contracts/hub/layout.ts';
 import type { ObjectInfo } from '../../../store/object/store.ts';
 import { hubError, isHubError } from '../errors.ts';
 import { bodyOf, orMissing, type Repository } from '../hub-bucket.ts';

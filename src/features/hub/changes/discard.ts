@@ -6,7 +6,7 @@
  * 2. Their objects are deleted, and then their entries. If the server dies first, leftovers.ts finishes that.
  */
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { RepositoryDocument } from '../../../clients/hub/format/documents.ts';
+import type { RepositoryDocument } from '../../../contracts/hub/documents.ts';
 import {
   commitKey,
   incomingPrefix,
@@ -15,8 +15,8 @@ import {
   repositoryKey,
   repositoryPrefix,
   revisionPrefix,
-} from '../../../clients/hub/format/layout.ts';
-import type { PruneRequest, PruneResult } from '../../../clients/hub/format/prune.ts';
+} from '../../../contracts/hub/layout.ts';
+import type { PruneRequest, PruneResult } from '../../../contracts/hub/prune.ts';
 import { isQuotaError } from '../../../store/catalog/quotas.ts';
 import { isHubError } from '../errors.ts';
 import { type HubBucket, type Repository, unlessDamaged } from '../hub-bucket.ts';

@@ -7,15 +7,15 @@
 
 import { throwIfAborted } from '../../../base/async/abort.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
-import { repositoryRoots } from '../../../clients/hub/format/browse.ts';
+import { repositoryRoots } from '../../../contracts/hub/browse.ts';
 import {
   incomingPrefix,
   isRepositoryId,
   noNamespace,
   type RepositoryPlace,
   repositoryPrefix,
-} from '../../../clients/hub/format/layout.ts';
-import { namespaceOf } from '../../../clients/hub/format/namespaces.ts';
+} from '../../../contracts/hub/layout.ts';
+import { namespaceOf } from '../../../contracts/hub/namespaces.ts';
 import { textField } from '../../../store/catalog/codec/fields.ts';
 import { defineRecord, required } from '../../../store/catalog/codec/record.ts';
 import type { RecentConfirmation } from '../../../store/catalog/confirm-reads.ts';

@@ -14,14 +14,14 @@
 import { eachBounded } from '../../../base/async/promises.ts';
 import { deadline } from '../../../base/clock.ts';
 import { type CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { commitOfRevision, type RepositoryDocument } from '../../../clients/hub/format/documents.ts';
+import { commitOfRevision, type RepositoryDocument } from '../../../contracts/hub/documents.ts';
 import {
   commitKey,
   type RepositoryPlace,
   repositoryKey,
   repositoryPrefix,
   revisionPrefix,
-} from '../../../clients/hub/format/layout.ts';
+} from '../../../contracts/hub/layout.ts';
 import { hubError } from '../errors.ts';
 import { orMissing, type Repository } from '../hub-bucket.ts';
 import { commitIds, objectsBelow } from '../listings.ts';

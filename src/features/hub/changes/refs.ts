@@ -1,6 +1,6 @@
 /** Creates and deletes branches and tags. */
-import { commitOfRevision } from '../../../clients/hub/format/documents.ts';
-import { isCommitId, type RepositoryPlace, repositoryKey } from '../../../clients/hub/format/layout.ts';
+import { commitOfRevision } from '../../../contracts/hub/documents.ts';
+import { isCommitId, type RepositoryPlace, repositoryKey } from '../../../contracts/hub/layout.ts';
 import { hubError } from '../errors.ts';
 import { readRevision } from '../lookup.ts';
 import { changeRepository, refuseMirror, type Writer } from './repository.ts';

@@ -7,7 +7,7 @@ import {
   type RepositoryPlace,
   repositoryKey,
   revisionPrefix,
-} from '../../../clients/hub/format/layout.ts';
+} from '../../../contracts/hub/layout.ts';
 import { isQuotaError } from '../../../store/catalog/quotas.ts';
 import type { UploadInfo, VersionInfo } from '../../../store/object/store.ts';
 import { type HubBucket, orMissing } from '../hub-bucket.ts';

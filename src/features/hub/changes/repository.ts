@@ -1,8 +1,8 @@
 /** Creates a repository and changes its document. Every change is one conditional write, so no lock is needed. */
 import { hex } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { Commit, RepositoryDocument } from '../../../clients/hub/format/documents.ts';
-import { commitKey, type RepositoryPlace, repositoryKey } from '../../../clients/hub/format/layout.ts';
+import type { Commit, RepositoryDocument } from '../../../contracts/hub/documents.ts';
+import { commitKey, type RepositoryPlace, repositoryKey } from '../../../contracts/hub/layout.ts';
 import { hubError } from '../errors.ts';
 import type { HubBucket, Repository } from '../hub-bucket.ts';
 import type { HubCall } from '../route.ts';

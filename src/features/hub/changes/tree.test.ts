@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { computeAtOnce } from '../../../base/computation.ts';
+import { computeAtOnce } from '../../../base/async/computation.ts';
 import { TreeChanges } from './tree.ts';
 
 test('the files of a large commit are sorted, with pauses', () => {

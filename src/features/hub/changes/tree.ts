@@ -1,9 +1,9 @@
 /** Computes the files of a new commit from those of its parent. These functions have no side effects. */
 
-import { type Computation, filtering, mapping } from '../../../base/computation.ts';
-import { startHash } from '../../../base/hash.ts';
-import { type HubFile, maxFiles } from '../../../clients/hub/format/documents.ts';
-import { isFilePath, type RepositoryPlace, revisionPrefix } from '../../../clients/hub/format/layout.ts';
+import { type Computation, filtering, mapping } from '../../../base/async/computation.ts';
+import { startHash } from '../../../base/hash/hash.ts';
+import { type HubFile, maxFiles } from '../../../contracts/hub/documents.ts';
+import { isFilePath, type RepositoryPlace, revisionPrefix } from '../../../contracts/hub/layout.ts';
 import { maxKeyBytes } from '../../../store/object/names.ts';
 import { hubError } from '../errors.ts';
 

@@ -3,12 +3,12 @@
  * the bucket. The other one (mirrored-reads.ts) runs wherever requests are served. It checks permissions, asks for what
  * the bucket lacks, and then reads the bucket. This file describes the calls between them.
  */
-import type { Requester } from '../../../base/async/fair-shares.ts';
-import type { UploadId } from '../../../base/ids.ts';
-import type { WriteOrigin } from '../../../base/notifications.ts';
+import type { Requester } from '../../../base/teams/fair-shares.ts';
 import type { RevisionInfo } from '../../../clients/hub/answers.ts';
-import type { HubFile } from '../../../clients/hub/format/documents.ts';
-import type { RepositoryName, RepositoryPlace } from '../../../clients/hub/format/layout.ts';
+import type { HubFile } from '../../../contracts/hub/documents.ts';
+import type { RepositoryName, RepositoryPlace } from '../../../contracts/hub/layout.ts';
+import type { WriteOrigin } from '../../../contracts/s3/notifications.ts';
+import type { UploadId } from '../../../contracts/storage/ids.ts';
 import type { HubBucket, Repository } from '../hub-bucket.ts';
 
 export type MirrorSettings = {

@@ -1,10 +1,10 @@
 /** Limits concurrent work, so that one client can use only half of the slots. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { serverTeam } from '../../../base/async/current-team.ts';
-import { shareOf } from '../../../base/async/fair-shares.ts';
-import { TeamPlaces } from '../../../base/async/team-places.ts';
-import { TeamSemaphore } from '../../../base/async/team-semaphore.ts';
+import { serverTeam } from '../../../base/teams/current-team.ts';
+import { shareOf } from '../../../base/teams/fair-shares.ts';
+import { TeamPlaces } from '../../../base/teams/team-places.ts';
+import { TeamSemaphore } from '../../../base/teams/team-semaphore.ts';
 import type { Cause } from './contract.ts';
 
 type Need = Cause & { readonly slots?: number };

@@ -10,7 +10,7 @@ import { type CallOptions, LinkedAbort } from '../../../base/async/abort.ts';
 import { hex, utf8 } from '../../../base/bytes.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { sha256 } from '../../../base/hash.ts';
+import { sha256 } from '../../../base/hash/hash.ts';
 import type { Fence } from '../../../store/object/app-lock-contract.ts';
 import { hubError } from '../errors.ts';
 import type { HubBucket } from '../hub-bucket.ts';

@@ -1,9 +1,9 @@
 /** Ensures that the upstream is never asked about a local namespace. Every request of the mirror passes this check. */
 
-import { BoundedMap } from '../../../base/bounded-map.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { stateOf } from '../../../clients/hub/format/namespaces.ts';
+import { stateOf } from '../../../contracts/hub/namespaces.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import { noteLocalNamespace, readNamespaces, surveyNamespace } from '../namespaces.ts';
 

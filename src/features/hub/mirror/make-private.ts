@@ -9,7 +9,7 @@
  * Without `isMoving`, the public objects are only deleted. A key that may write only public repositories could
  * otherwise forge a mirror there, and have its files copied into the private one.
  */
-import { type RepositoryName, repositoryKey, repositoryPrefix } from '../../../clients/hub/format/layout.ts';
+import { type RepositoryName, repositoryKey, repositoryPrefix } from '../../../contracts/hub/layout.ts';
 import { type HubBucket, orMissing } from '../hub-bucket.ts';
 import { objectsBelow } from '../listings.ts';
 import type { MirrorContext } from './context.ts';

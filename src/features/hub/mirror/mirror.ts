@@ -3,10 +3,10 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import type { Log } from '../../../base/observe/log.ts';
-import type { MirrorStatus } from '../../../clients/admin/mirror-status.ts';
 import { refusalOf } from '../../../clients/hub/failure.ts';
+import type { MirrorStatus } from '../../../contracts/admin/mirror-status.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import type { ObjectStore } from '../../../store/object/store.ts';
 import { DocumentCache } from '../document-cache.ts';
 import { hubError } from '../errors.ts';

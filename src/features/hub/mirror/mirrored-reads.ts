@@ -5,8 +5,8 @@
  */
 
 import type { Reply } from '../../../api/s3/operation.ts';
-import { abbreviates, isCommitId, type RepositoryName, repositoryKey } from '../../../clients/hub/format/layout.ts';
-import { namespaceOf, stateOf } from '../../../clients/hub/format/namespaces.ts';
+import { abbreviates, isCommitId, type RepositoryName, repositoryKey } from '../../../contracts/hub/layout.ts';
+import { namespaceOf, stateOf } from '../../../contracts/hub/namespaces.ts';
 import { hubError, isHubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
 import { followAlias, mayRead, nameOf, readEither, readRevision, unreadable } from '../lookup.ts';

@@ -4,8 +4,8 @@
  * file gets all of it. HTTP allows that, and huggingface_hub then discards what it has.
  */
 import { emptyBytes } from '../../../base/bytes.ts';
-import { type HubFile, hashOf } from '../../../clients/hub/format/documents.ts';
-import { incomingPrefix, type RepositoryPlace } from '../../../clients/hub/format/layout.ts';
+import { type HubFile, hashOf } from '../../../contracts/hub/documents.ts';
+import { incomingPrefix, type RepositoryPlace } from '../../../contracts/hub/layout.ts';
 import { bodyOf, type HubBucket, orMissing } from '../hub-bucket.ts';
 
 type File = { readonly place: RepositoryPlace; readonly file: HubFile };

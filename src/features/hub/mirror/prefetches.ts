@@ -8,14 +8,14 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { eachInSteps } from '../../../base/async/steps.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
 import { MiB } from '../../../base/units.ts';
 import { refusalOf } from '../../../clients/hub/failure.ts';
-import type { HubFile } from '../../../clients/hub/format/documents.ts';
-import { revisionPrefix } from '../../../clients/hub/format/layout.ts';
+import type { HubFile } from '../../../contracts/hub/documents.ts';
+import { revisionPrefix } from '../../../contracts/hub/layout.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import type { MirrorContext } from './context.ts';
 import type { Cause, MirroredCommit } from './contract.ts';

@@ -3,11 +3,11 @@
  * answer. A client whose revision is stored hardly waits for the upstream, and never sees its failures.
  */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import type { RevisionInfo } from '../../../clients/hub/answers.ts';
 import { refusalOf } from '../../../clients/hub/failure.ts';
-import { namespaceOf } from '../../../clients/hub/format/namespaces.ts';
+import { namespaceOf } from '../../../contracts/hub/namespaces.ts';
 import { hubError } from '../errors.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import type { MirrorContext } from './context.ts';

@@ -1,11 +1,12 @@
 /** Stores one file of a mirror, while its lock is held. Only a file whose hash matches becomes an object. */
+
+import { memoize } from '../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { memoize } from '../../../base/memoize.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { isTransient } from '../../../clients/hub/failure.ts';
-import { type Commit, hashOf } from '../../../clients/hub/format/documents.ts';
-import { commitsPrefix, hashMetadata, isCommitId } from '../../../clients/hub/format/layout.ts';
 import { verified } from '../../../clients/hub/verify.ts';
+import { type Commit, hashOf } from '../../../contracts/hub/documents.ts';
+import { commitsPrefix, hashMetadata, isCommitId } from '../../../contracts/hub/layout.ts';
 import type { Fence } from '../../../store/object/app-lock-contract.ts';
 import type { CompletedPart, ObjectHeaders, UploadPath } from '../../../store/object/store.ts';
 import type { Sections } from '../../../store/object/tensors/boundaries.ts';

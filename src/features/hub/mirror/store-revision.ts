@@ -2,14 +2,9 @@
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { RevisionInfo } from '../../../clients/hub/answers.ts';
 import { refusalOf } from '../../../clients/hub/failure.ts';
-import type { Commit, RepositoryDocument } from '../../../clients/hub/format/documents.ts';
-import {
-  abbreviates,
-  isCommitId,
-  type RepositoryName,
-  type RepositoryPlace,
-} from '../../../clients/hub/format/layout.ts';
-import { namespaceOf } from '../../../clients/hub/format/namespaces.ts';
+import type { Commit, RepositoryDocument } from '../../../contracts/hub/documents.ts';
+import { abbreviates, isCommitId, type RepositoryName, type RepositoryPlace } from '../../../contracts/hub/layout.ts';
+import { namespaceOf } from '../../../contracts/hub/namespaces.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
 import type { MirrorContext } from './context.ts';

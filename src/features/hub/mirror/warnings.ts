@@ -1,8 +1,8 @@
 /** The warnings of `status` about the mirror. */
 
 import { sh } from '../../../base/shell.ts';
-import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
-import type { MirrorStatus } from '../../../clients/admin/mirror-status.ts';
+import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
+import type { MirrorStatus } from '../../../contracts/admin/mirror-status.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import type { HubSettings } from '../settings.ts';
 

@@ -1,7 +1,7 @@
 /** Tells clients whose token they have, and what it may do. */
 
 import type { Reply } from '../../../api/s3/operation.ts';
-import { repositoryKey } from '../../../clients/hub/format/layout.ts';
+import { repositoryKey } from '../../../contracts/hub/layout.ts';
 import { tokenAdvice } from '../authenticate.ts';
 import { hubError } from '../errors.ts';
 import { findRepository } from '../lookup.ts';

@@ -3,12 +3,12 @@
 import * as v from 'valibot';
 import type { Reply } from '../../../api/s3/operation.ts';
 import { charged } from '../../../api/s3/transfer-memory.ts';
+import type { Computation } from '../../../base/async/computation.ts';
 import { computeInSteps, mapInSteps } from '../../../base/async/steps.ts';
-import { copiesOf } from '../../../base/byte-stages.ts';
-import type { Computation } from '../../../base/computation.ts';
+import { copiesOf } from '../../../base/streams/byte-stages.ts';
 import { MiB } from '../../../base/units.ts';
-import { type Commit, hashOf } from '../../../clients/hub/format/documents.ts';
-import { revisionPrefix } from '../../../clients/hub/format/layout.ts';
+import { type Commit, hashOf } from '../../../contracts/hub/documents.ts';
+import { revisionPrefix } from '../../../contracts/hub/layout.ts';
 import { commit } from '../changes/commit.ts';
 import type { FileChange } from '../changes/file-changes.ts';
 import { reserveCommit } from '../changes/memory.ts';

@@ -3,8 +3,8 @@
 import { checkReadConditions, isRangeOutdated } from '../../../api/s3/fields/conditions.ts';
 import { emptyReply, type Reply, textReply } from '../../../api/s3/operation.ts';
 import { contentRange, parseRange } from '../../../api/s3/operations/objects.ts';
-import { type HubFile, hashOf, lfsPointer } from '../../../clients/hub/format/documents.ts';
-import { hashMetadata, revisionPrefix } from '../../../clients/hub/format/layout.ts';
+import { type HubFile, hashOf, lfsPointer } from '../../../contracts/hub/documents.ts';
+import { hashMetadata, revisionPrefix } from '../../../contracts/hub/layout.ts';
 import { resolveRange } from '../../../store/object/info.ts';
 import type { ObjectInfo, ObjectReader, RangeRequest } from '../../../store/object/store.ts';
 import { hubError } from '../errors.ts';

@@ -2,7 +2,7 @@
 
 import type { Reply } from '../../../api/s3/operation.ts';
 import { MiB } from '../../../base/units.ts';
-import type { Commit, RepositoryDocument } from '../../../clients/hub/format/documents.ts';
+import type { Commit, RepositoryDocument } from '../../../contracts/hub/documents.ts';
 import { findRepository, findRevision } from '../lookup.ts';
 import { pageReply, pageSize } from '../pages.ts';
 import { jsonReply } from '../replies.ts';

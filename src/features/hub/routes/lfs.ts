@@ -13,7 +13,7 @@ import * as v from 'valibot';
 import type { Reply } from '../../../api/s3/operation.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { Steps } from '../../../base/async/steps.ts';
-import { objectPieces } from '../../../base/json.ts';
+import { objectPieces } from '../../../base/text/json.ts';
 import type { Repository } from '../hub-bucket.ts';
 import { findContents, incomingKey, type LargeFile, maxFileBytes, storeIncoming } from '../incoming.ts';
 import { longJsonReply } from '../replies.ts';

@@ -2,8 +2,8 @@
 import * as v from 'valibot';
 import type { Reply } from '../../../api/s3/operation.ts';
 import { Steps } from '../../../base/async/steps.ts';
-import { arrayPieces, objectPieces } from '../../../base/json.ts';
-import { type Commit, type HubFile, lfsPointer } from '../../../clients/hub/format/documents.ts';
+import { arrayPieces, objectPieces } from '../../../base/text/json.ts';
+import { type Commit, type HubFile, lfsPointer } from '../../../contracts/hub/documents.ts';
 import { readDetails } from '../cards/read-details.ts';
 import { firstFrom, hasFolder } from '../changes/tree.ts';
 import { hubError } from '../errors.ts';

@@ -5,9 +5,9 @@
  */
 
 import type { Reply } from '../../../api/s3/operation.ts';
-import { maxRepositoryBytes } from '../../../clients/hub/format/documents.ts';
-import { isRepositoryId, repositoryKey } from '../../../clients/hub/format/layout.ts';
-import { namespaceOf } from '../../../clients/hub/format/namespaces.ts';
+import { maxRepositoryBytes } from '../../../contracts/hub/documents.ts';
+import { isRepositoryId, repositoryKey } from '../../../contracts/hub/layout.ts';
+import { namespaceOf } from '../../../contracts/hub/namespaces.ts';
 import { hubError } from '../errors.ts';
 import { askMirror, isPublisherAllowed } from '../mirror/contract.ts';
 import { repositoriesOf } from '../namespaces.ts';

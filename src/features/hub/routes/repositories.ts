@@ -9,7 +9,7 @@ import {
   type RepositoryPlace,
   repositoryKey,
   repositoryTypes,
-} from '../../../clients/hub/format/layout.ts';
+} from '../../../contracts/hub/layout.ts';
 import { deleteRepository } from '../changes/discard.ts';
 import { moveRepository, targetExists, wasMovedFrom } from '../changes/move.ts';
 import { createRepository, refuseMirror } from '../changes/repository.ts';

@@ -1,8 +1,8 @@
 /** Creates and deletes branches and tags, and drops old commits. */
 import * as v from 'valibot';
 import type { Reply } from '../../../api/s3/operation.ts';
-import { repositoryKey } from '../../../clients/hub/format/layout.ts';
-import { pruneRequestSchema } from '../../../clients/hub/format/prune.ts';
+import { repositoryKey } from '../../../contracts/hub/layout.ts';
+import { pruneRequestSchema } from '../../../contracts/hub/prune.ts';
 import { prune, squash } from '../changes/discard.ts';
 import { reserveCommit } from '../changes/memory.ts';
 import { createRef, deleteRef, type Ref } from '../changes/refs.ts';

@@ -2,9 +2,9 @@
 
 import type { Reply } from '../../../api/s3/operation.ts';
 import { isCopysetError } from '../../../base/errors.ts';
-import { findPlaces, type ListedPage } from '../../../clients/hub/format/browse.ts';
-import { commitOfRevision, maxDocumentBytes } from '../../../clients/hub/format/documents.ts';
-import { type RepositoryPlace, repositoryKey, repositoryPrefix } from '../../../clients/hub/format/layout.ts';
+import { findPlaces, type ListedPage } from '../../../contracts/hub/browse.ts';
+import { commitOfRevision, maxDocumentBytes } from '../../../contracts/hub/documents.ts';
+import { type RepositoryPlace, repositoryKey, repositoryPrefix } from '../../../contracts/hub/layout.ts';
 import { hubError } from '../errors.ts';
 import { unlessDamaged } from '../hub-bucket.ts';
 import { pagesOf } from '../listings.ts';

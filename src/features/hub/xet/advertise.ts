@@ -1,5 +1,5 @@
 /** Tells clients which files they must download over Xet. All other files take the cheaper path of plain HTTP. */
-import type { HubFile } from '../../../clients/hub/format/documents.ts';
+import type { HubFile } from '../../../contracts/hub/documents.ts';
 import type { Revision } from '../lookup.ts';
 import type { HubCall } from '../route.ts';
 

@@ -1,7 +1,7 @@
 /** Turns the terms of a shard back into the bytes of its files. */
 
 import { Steps } from '../../../base/async/steps.ts';
-import { type PooledBuffer, unpooled } from '../../../base/byte-source.ts';
+import { type PooledBuffer, unpooled } from '../../../base/streams/byte-source.ts';
 import { MiB } from '../../../base/units.ts';
 import { hubError } from '../errors.ts';
 import { ExactReader } from './exact-reader.ts';

@@ -10,13 +10,13 @@
 
 import type { Reply } from '../../../api/s3/operation.ts';
 import { contentRange, parseRange } from '../../../api/s3/operations/objects.ts';
+import { filtering } from '../../../base/async/computation.ts';
 import { computeInSteps, Steps } from '../../../base/async/steps.ts';
-import { type PooledBuffer, unpooled } from '../../../base/byte-source.ts';
 import { hex, utf8 } from '../../../base/bytes.ts';
-import { filtering } from '../../../base/computation.ts';
-import { sha256 } from '../../../base/hash.ts';
+import { sha256 } from '../../../base/hash/hash.ts';
+import { type PooledBuffer, unpooled } from '../../../base/streams/byte-source.ts';
 import { GiB, KiB } from '../../../base/units.ts';
-import { revisionPrefix } from '../../../clients/hub/format/layout.ts';
+import { revisionPrefix } from '../../../contracts/hub/layout.ts';
 import { resolveRange } from '../../../store/object/info.ts';
 import type { BodySource } from '../../../store/object/store.ts';
 import { hubError } from '../errors.ts';

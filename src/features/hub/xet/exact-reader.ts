@@ -1,4 +1,4 @@
-import type { PooledBuffer } from '../../../base/byte-source.ts';
+import type { PooledBuffer } from '../../../base/streams/byte-source.ts';
 import type { BodySource } from '../../../store/object/store.ts';
 import { hubError } from '../errors.ts';
 

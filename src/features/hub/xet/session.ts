@@ -8,14 +8,14 @@
  * A retry opens a second upload with the same key. The last part shows which of the two is whole.
  */
 import { mapBounded } from '../../../base/async/promises.ts';
-import type { ByteSource } from '../../../base/byte-source.ts';
-import { observed } from '../../../base/byte-stages.ts';
 import { hex } from '../../../base/bytes.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { sha256 } from '../../../base/hash.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
+import { sha256 } from '../../../base/hash/hash.ts';
+import type { ByteSource } from '../../../base/streams/byte-source.ts';
+import { observed } from '../../../base/streams/byte-stages.ts';
 import { MiB } from '../../../base/units.ts';
-import { incomingPrefix, type RepositoryPlace } from '../../../clients/hub/format/layout.ts';
+import { incomingPrefix, type RepositoryPlace } from '../../../contracts/hub/layout.ts';
 import type { BodySource, RangeRequest, UploadPath } from '../../../store/object/store.ts';
 import { hubError } from '../errors.ts';
 import { bodyOf, type HubBucket, readBytes } from '../hub-bucket.ts';

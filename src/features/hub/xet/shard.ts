@@ -5,7 +5,7 @@
 
 import { Steps } from '../../../base/async/steps.ts';
 import { MiB } from '../../../base/units.ts';
-import { maxFiles } from '../../../clients/hub/format/documents.ts';
+import { maxFiles } from '../../../contracts/hub/documents.ts';
 import type { BodySource } from '../../../store/object/store.ts';
 import { hubError } from '../errors.ts';
 import { ExactReader } from './exact-reader.ts';

@@ -1,7 +1,7 @@
 /** Tells a client where the Xet routes of a repository are. Xet calls their common prefix `casUrl`. */
 
 import type { Reply } from '../../../api/s3/operation.ts';
-import type { RepositoryName } from '../../../clients/hub/format/layout.ts';
+import type { RepositoryName } from '../../../contracts/hub/layout.ts';
 import { nameOf } from '../lookup.ts';
 import { jsonReply } from '../replies.ts';
 import type { HubCall } from '../route.ts';

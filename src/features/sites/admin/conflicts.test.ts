@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { systemClock } from '../../../base/clock.ts';
-import type { BucketId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { BucketView } from '../../../store/catalog/bucket-view.ts';
 import { addBucket } from '../../../store/catalog/buckets.ts';
 import { versionCodec, versionKey } from '../../../store/catalog/records/version.ts';

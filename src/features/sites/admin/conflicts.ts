@@ -2,12 +2,12 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { type Clock, settlesWithin } from '../../../base/clock.ts';
-import { counted } from '../../../base/counted.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
-import type { BucketId } from '../../../base/ids.ts';
 import { sh } from '../../../base/shell.ts';
-import type { ConflictCount, ConflictingVersion, ConflictService } from '../../../clients/admin/conflict-service.ts';
-import { type Issue, issue } from '../../../clients/admin/issues.ts';
+import { counted } from '../../../base/text/counted.ts';
+import type { ConflictCount, ConflictingVersion, ConflictService } from '../../../contracts/admin/conflict-service.ts';
+import { type Issue, issue } from '../../../contracts/admin/issues.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
 import { type ComparedVersion, scanForConflicts, type VersionConflict } from '../../../store/catalog/conflicts.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';

@@ -3,18 +3,18 @@
 import type { Report } from '../../../api/admin/feature.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { counted } from '../../../base/counted.ts';
 import { sh } from '../../../base/shell.ts';
-import type { GroupStatus } from '../../../clients/admin/group-service.ts';
-import { type Issue, issue } from '../../../clients/admin/issues.ts';
+import { counted } from '../../../base/text/counted.ts';
+import type { GroupStatus } from '../../../contracts/admin/group-service.ts';
+import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import {
   type BucketReplicationStatus,
   bucketsOf,
   type LinkStatus,
   nameBuckets,
   type UnreplicatedWrites,
-} from '../../../clients/admin/replication-status.ts';
-import type { KeptVersions } from '../../../clients/admin/undo-service.ts';
+} from '../../../contracts/admin/replication-status.ts';
+import type { KeptVersions } from '../../../contracts/admin/undo-service.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { versionsIn } from '../../../store/catalog/records/version.ts';
 import type { Kv } from '../../../store/kv/kv.ts';

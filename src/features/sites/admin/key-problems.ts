@@ -1,9 +1,9 @@
 /** Reports the encryption keys that differ between this site and those with which it fails over automatically. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
-import type { GroupStatus } from '../../../clients/admin/group-service.ts';
-import { type Issue, issue, messagesOf } from '../../../clients/admin/issues.ts';
-import type { BucketReplicationStatus } from '../../../clients/admin/replication-status.ts';
+import type { GroupStatus } from '../../../contracts/admin/group-service.ts';
+import { type Issue, issue, messagesOf } from '../../../contracts/admin/issues.ts';
+import type { BucketReplicationStatus } from '../../../contracts/admin/replication-status.ts';
 import type { AdminParts } from './parts.ts';
 
 const maxWaitMs = 2_000;

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { link, linkNowMs as nowMs } from '../../../../test/support/admin-data.ts';
-import { messagesOf } from '../../../clients/admin/issues.ts';
+import { messagesOf } from '../../../contracts/admin/issues.ts';
 import { decodeError, encodeError } from '../group/wire/protocol.ts';
 import { diverged, remedyOf } from '../protocol/problems.ts';
 import { judgeLinks } from './link-problems.ts';

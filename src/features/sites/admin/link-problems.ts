@@ -1,10 +1,10 @@
 /** Says what is wrong with the replication between sites. One cause is one problem, however many buckets it affects. */
 
-import { counted } from '../../../base/counted.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { sh } from '../../../base/shell.ts';
-import type { GroupStatus } from '../../../clients/admin/group-service.ts';
-import { type Issue, issue } from '../../../clients/admin/issues.ts';
+import { counted } from '../../../base/text/counted.ts';
+import type { GroupStatus } from '../../../contracts/admin/group-service.ts';
+import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import {
   type BucketLink,
   type BucketReplicationStatus,
@@ -12,7 +12,7 @@ import {
   lagMsOf,
   linksOf,
   nameBuckets,
-} from '../../../clients/admin/replication-status.ts';
+} from '../../../contracts/admin/replication-status.ts';
 import { noOutages, type Outages } from './outage-problems.ts';
 
 /** A replica that is further behind is a problem. */

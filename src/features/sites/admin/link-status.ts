@@ -3,8 +3,8 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { sh } from '../../../base/shell.ts';
-import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
-import type { BucketReplicationStatus, LinkState, LinkStatus } from '../../../clients/admin/replication-status.ts';
+import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
+import type { BucketReplicationStatus, LinkState, LinkStatus } from '../../../contracts/admin/replication-status.ts';
 import { logHeadCodec, logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
 import { type LinkReport, noReport } from '../../../store/catalog/records/link.ts';
 import {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { GroupStatus } from '../../../clients/admin/group-service.ts';
-import type { BucketReplicationStatus } from '../../../clients/admin/replication-status.ts';
+import type { GroupStatus } from '../../../contracts/admin/group-service.ts';
+import type { BucketReplicationStatus } from '../../../contracts/admin/replication-status.ts';
 import { judgeOutages } from './outage-problems.ts';
 
 function codesAtEast(hold: BucketReplicationStatus['hold']): string[] {

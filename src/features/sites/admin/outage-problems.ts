@@ -3,12 +3,12 @@
  * standbys. The operator gets one issue for all of them, with one next step.
  */
 
-import { counted } from '../../../base/counted.ts';
 import { sh } from '../../../base/shell.ts';
-import type { GroupStatus } from '../../../clients/admin/group-service.ts';
-import type { IssueCode } from '../../../clients/admin/issue-codes.ts';
-import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
-import { type BucketReplicationStatus, bucketsOf, nameBuckets } from '../../../clients/admin/replication-status.ts';
+import { counted } from '../../../base/text/counted.ts';
+import type { GroupStatus } from '../../../contracts/admin/group-service.ts';
+import type { IssueCode } from '../../../contracts/admin/issue-codes.ts';
+import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
+import { type BucketReplicationStatus, bucketsOf, nameBuckets } from '../../../contracts/admin/replication-status.ts';
 import type { Attachment } from '../group/attachments/attachments.ts';
 
 type Buckets = readonly BucketReplicationStatus[];

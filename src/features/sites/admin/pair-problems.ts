@@ -2,9 +2,9 @@
 import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { sh } from '../../../base/shell.ts';
-import type { GroupStatus } from '../../../clients/admin/group-service.ts';
-import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
-import { nameBuckets } from '../../../clients/admin/replication-status.ts';
+import type { GroupStatus } from '../../../contracts/admin/group-service.ts';
+import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
+import { nameBuckets } from '../../../contracts/admin/replication-status.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';
 import { pairStateOf } from '../protocol/core/change-roles.ts';

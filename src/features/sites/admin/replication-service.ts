@@ -1,11 +1,11 @@
 /** The admin operations that start, stop, move and repair the replication of a bucket between sites. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { counted } from '../../../base/counted.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { JobControl } from '../../../base/jobs/jobs.ts';
-import type { ReplicationService } from '../../../clients/admin/replication-service.ts';
-import type { BucketReplicationStatus, RejoinReport } from '../../../clients/admin/replication-status.ts';
+import { counted } from '../../../base/text/counted.ts';
+import type { ReplicationService } from '../../../contracts/admin/replication-service.ts';
+import type { BucketReplicationStatus, RejoinReport } from '../../../contracts/admin/replication-status.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { link } from '../../../../test/support/admin-data.ts';
-import { issue, messagesOf } from '../../../clients/admin/issues.ts';
+import { issue, messagesOf } from '../../../contracts/admin/issues.ts';
 import { judgeRoles } from './role-problems.ts';
 
 const withStandby = (bucket: string, state: 'behind' | 'ready') => ({

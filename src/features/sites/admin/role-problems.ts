@@ -1,14 +1,14 @@
 /** Says what is wrong with the homes and standbys of replicated buckets, and which writes wait for an operator. */
 
-import { counted } from '../../../base/counted.ts';
 import { sh } from '../../../base/shell.ts';
-import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
+import { counted } from '../../../base/text/counted.ts';
+import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
 import type {
   ArbiterStatus,
   BucketReplicationStatus,
   UnreplicatedWrites,
-} from '../../../clients/admin/replication-status.ts';
-import { bucketsOf, nameBuckets } from '../../../clients/admin/replication-status.ts';
+} from '../../../contracts/admin/replication-status.ts';
+import { bucketsOf, nameBuckets } from '../../../contracts/admin/replication-status.ts';
 import { type LinkHealth, listSome } from './link-problems.ts';
 import { noOutages, type Outages } from './outage-problems.ts';
 

@@ -1,11 +1,11 @@
 /** Says what the state of its failover set means for a bucket. A standby counts as ready only if the whole set is. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { type Issue, issue } from '../../../clients/admin/issues.ts';
+import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import {
   type BucketReplicationStatus,
   type LinkStatus,
   nameBuckets,
-} from '../../../clients/admin/replication-status.ts';
+} from '../../../contracts/admin/replication-status.ts';
 import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { setOf } from '../protocol/core/sets.ts';
 import type { SiteParts } from '../protocol/parts.ts';

@@ -2,13 +2,13 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
-import { counted } from '../../../base/counted.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { counted } from '../../../base/text/counted.ts';
 import type {
   UnreplicatedRequest,
   UnreplicatedService,
   UnreplicatedWrite,
-} from '../../../clients/admin/unreplicated-service.ts';
+} from '../../../contracts/admin/unreplicated-service.ts';
 import { protectionOf } from '../../../store/catalog/object-lock.ts';
 import { type VersionRecord, versionCodec, versionsIn } from '../../../store/catalog/records/version.ts';
 import { type Stored, scanRecords } from '../../../store/catalog/stored.ts';

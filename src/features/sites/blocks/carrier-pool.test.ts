@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
-import { nameBlock } from '../../../base/block-name.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { BucketId } from '../../../base/ids.ts';
 import { hourMs, MiB } from '../../../base/units.ts';
+import { nameBlock } from '../../../contracts/storage/block-name.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import type { SiteNodes } from '../replication.ts';
 import { CarrierPool } from './carrier-pool.ts';
 

@@ -2,9 +2,9 @@
 import { type CallOptions, LinkedAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { allDone } from '../../../base/async/promises.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { isCodedClass } from '../../../base/erasure-code.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
+import { isCodedClass } from '../../../contracts/storage/erasure-code.ts';
 import type { SiteNodes } from '../replication.ts';
 import type { Task, TaskReport, Whole } from './carrier.ts';
 import type { Downloader } from './download.ts';

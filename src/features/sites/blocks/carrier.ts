@@ -4,12 +4,12 @@
  * finished.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { runForTeam } from '../../../base/async/current-team.ts';
 import { allDone } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
-import type { BlockName } from '../../../base/block-name.ts';
-import type { BucketId, UploadId } from '../../../base/ids.ts';
+import { runForTeam } from '../../../base/teams/current-team.ts';
 import { MiB } from '../../../base/units.ts';
+import type { BlockName } from '../../../contracts/storage/block-name.ts';
+import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
 import type { BlockRef } from '../../../store/catalog/codec/fields.ts';
 import { putOfTask, putOfWhole } from '../../../store/catalog/early-parts.ts';
 import { epochKey } from '../../../store/catalog/records/layout-entry.ts';

@@ -2,9 +2,9 @@
 import { expect, test } from 'vitest';
 import { downloaderOver } from '../../../../test/support/block-answers.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
-import { nameBlock } from '../../../base/block-name.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { KiB, MiB } from '../../../base/units.ts';
+import { nameBlock } from '../../../contracts/storage/block-name.ts';
 import { noteArrivalChecksums } from '../../../store/rpc/blocks/arrival-checksums.ts';
 import type { Peers } from '../peers.ts';
 import { readBlocks, type WantedBlock } from '../protocol/messages.ts';

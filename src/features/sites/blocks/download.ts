@@ -5,11 +5,11 @@
  */
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
-import { give, moveOut } from '../../../base/block-memory.ts';
-import { hasName, nameHashOf } from '../../../base/block-name.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
+import { give, moveOut } from '../../../base/memory/block-memory.ts';
 import { KiB, MiB } from '../../../base/units.ts';
+import { hasName, nameHashOf } from '../../../contracts/storage/block-name.ts';
 import type { BlockToWrite } from '../../../store/replica/block-store.ts';
 import { checksumTable, sealAt } from '../../../store/volume/stored-form.ts';
 import type { Peers } from '../peers.ts';

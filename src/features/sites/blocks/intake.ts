@@ -12,11 +12,11 @@
 import { type CallOptions, LinkedAbort, raceAbort } from '../../../base/async/abort.ts';
 import { allDone, InFlight } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { BucketId, UploadId } from '../../../base/ids.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
 import { MiB } from '../../../base/units.ts';
+import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
 import { type Announced, announcedPartsOf, earlyPartsMs, idOfTasks } from '../../../store/catalog/early-parts.ts';
 import { type BucketRecord, classOf } from '../../../store/catalog/records/bucket.ts';
 import { allParts, partCodec } from '../../../store/catalog/records/part.ts';

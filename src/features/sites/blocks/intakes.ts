@@ -1,8 +1,8 @@
 /** Connects the intakes, the carrier and the downloaders of this process with those of the site's other nodes. */
 import { type CallOptions, LinkedAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import type { DifferenceMode } from './answer.ts';
 import { Carrier, maxSmallBytes, type Task, type Whole } from './carrier.ts';

@@ -1,9 +1,9 @@
 /** Makes the requests for one kind of blocks, small or large. It bundles short pieces, and pays for the bandwidth. */
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
-import { give, giveAtEnd } from '../../../base/block-memory.ts';
 import { copyOf } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isCopysetError } from '../../../base/errors.ts';
+import { give, giveAtEnd } from '../../../base/memory/block-memory.ts';
 import { KiB } from '../../../base/units.ts';
 import { type Arrival, takeArrival } from '../../../store/rpc/blocks/arrival-checksums.ts';
 import { maxEdgeRequestBytes, type Peers } from '../peers.ts';

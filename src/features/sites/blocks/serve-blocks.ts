@@ -2,11 +2,11 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
-import { give, giveAtEnd, moveOut } from '../../../base/block-memory.ts';
 import { concatBytes, copyOf } from '../../../base/bytes.ts';
-import { isCodedClass } from '../../../base/erasure-code.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { give, giveAtEnd, moveOut } from '../../../base/memory/block-memory.ts';
 import { MiB } from '../../../base/units.ts';
+import { isCodedClass } from '../../../contracts/storage/erasure-code.ts';
 import type { BlockStore } from '../../../store/replica/block-store.ts';
 import { readResident } from '../../../store/replica/read-resident.ts';
 import { blockChunkBytes } from '../../../store/rpc/rpc.ts';

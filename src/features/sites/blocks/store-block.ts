@@ -2,8 +2,8 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import type { Semaphore } from '../../../base/async/semaphore.ts';
-import type { BlockName } from '../../../base/block-name.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import type { Content } from '../../../store/catalog/records/version.ts';
 import { decodeNode, type ManifestNode, walkContent } from '../../../store/object/content/manifest.ts';
 import type { WriteSession } from '../../../store/object/content/write-session.ts';

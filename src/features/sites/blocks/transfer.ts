@@ -1,10 +1,10 @@
 /** Puts one block together from the pieces that its requests bring: all of it, ranges, or units of a difference. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { Steps } from '../../../base/async/steps.ts';
-import { giveAtEnd } from '../../../base/block-memory.ts';
 import { asBuffer, copyInto } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { giveAtEnd } from '../../../base/memory/block-memory.ts';
 import type { Arrival } from '../../../store/rpc/blocks/arrival-checksums.ts';
 import type { WantedBlock } from '../protocol/messages.ts';
 import { differenceSize, malformed, maxManifestBytes, sizeFieldBytes, unavailableSize } from './answer.ts';

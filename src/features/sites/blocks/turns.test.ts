@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { Turns } from './turns.ts';
 
 /** Returns turns whose capacity is taken, and the function that frees it. */

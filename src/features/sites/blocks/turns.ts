@@ -3,8 +3,8 @@
  * and Cheng, SIGCOMM 1996). Work without a bucket gets only the time that no bucket wants.
  */
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
-import type { BucketId } from '../../../base/ids.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 
 type Waiter = { readonly start: number; readonly bytes: number; readonly grant: () => void };
 

@@ -3,7 +3,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, needsForce } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import { KiB } from '../../../base/units.ts';
-import type { PairChange } from '../../../clients/admin/group-service.ts';
+import type { PairChange } from '../../../contracts/admin/group-service.ts';
 import { allSets, setsCodec } from '../../../store/catalog/records/failover-sets.ts';
 import {
   type GroupRecord,

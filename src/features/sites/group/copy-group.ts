@@ -11,8 +11,8 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { equalBytes, successor } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import { MiB } from '../../../base/units.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import type { SecretBox } from '../../../store/access/credentials.ts';
 import {
   type AccessKeyRecord,

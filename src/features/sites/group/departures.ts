@@ -3,7 +3,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { needsForce } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
-import { nameBuckets } from '../../../clients/admin/replication-status.ts';
+import { nameBuckets } from '../../../contracts/admin/replication-status.ts';
 import { selfOf } from '../../../store/catalog/records/group.ts';
 import { refuseToAbandon } from './changes.ts';
 import type { Greetings } from './greetings.ts';

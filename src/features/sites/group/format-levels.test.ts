@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { MemorySite } from '../../../../test/support/memory-site.ts';
-import { supportedFormatLevel } from '../../../base/format-level.ts';
-import type { ProcessId } from '../../../base/ids.ts';
+import { supportedFormatLevel } from '../../../contracts/storage/format-level.ts';
+import type { ProcessId } from '../../../contracts/storage/ids.ts';
 import {
   raiseFormatLevel,
   readAvailableLevel,

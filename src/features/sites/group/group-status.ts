@@ -1,9 +1,9 @@
 /** Describes the group and its problems for `status`. */
 
 import type { CopysetError } from '../../../base/errors.ts';
-import { duplicateSite } from '../../../clients/admin/duplicate-site.ts';
-import type { GroupSiteStatus, GroupStatus } from '../../../clients/admin/group-service.ts';
-import { type Issue, issue, messagesOf } from '../../../clients/admin/issues.ts';
+import { duplicateSite } from '../../../contracts/admin/duplicate-site.ts';
+import type { GroupSiteStatus, GroupStatus } from '../../../contracts/admin/group-service.ts';
+import { type Issue, issue, messagesOf } from '../../../contracts/admin/issues.ts';
 import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import type { Contact } from './greetings.ts';
 import { homeOf, isHome, membersOf, partnerOf, peersOf, removedError } from './site-list.ts';

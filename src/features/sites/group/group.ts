@@ -9,7 +9,7 @@ import { Semaphore } from '../../../base/async/semaphore.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
 import { type CopysetError, toCopysetError, unlessNotFound } from '../../../base/errors.ts';
 import type { BackgroundJob } from '../../../base/jobs/runner.ts';
-import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../../../clients/admin/group-service.ts';
+import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../../../contracts/admin/group-service.ts';
 import { type GroupRecord, type Revocation, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { answering, type BlockMethod, type GroupView, type PeerMethod } from '../peers.ts';

@@ -9,7 +9,7 @@ import { assert } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { fromUtf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { accessKeyCodec, type KeyStamp } from '../../../store/catalog/records/access-key.ts';
 import {
   type GroupChange,

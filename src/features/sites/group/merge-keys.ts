@@ -6,7 +6,7 @@
  * version vector). So if a site has seen a key's creation and lacks the key, the key was revoked. Times of different
  * homes are never compared.
  */
-import { areSameLimits } from '../../../base/team.ts';
+import { areSameLimits } from '../../../base/teams/team.ts';
 import type { KeyStamp } from '../../../store/catalog/records/access-key.ts';
 import type { GroupPosition } from '../../../store/catalog/records/group.ts';
 import type { SharedKey } from './messages.ts';

@@ -12,7 +12,7 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
-import type { GroupTakeOver } from '../../../clients/admin/group-service.ts';
+import type { GroupTakeOver } from '../../../contracts/admin/group-service.ts';
 import { type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
 import type { Greetings } from './greetings.ts';

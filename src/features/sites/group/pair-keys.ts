@@ -10,10 +10,10 @@
  * key, which the operator has brought to each site. No new secret travels over a connection that the thief could open.
  */
 import { hex, utf8 } from '../../../base/bytes.ts';
+import { getOrCreate, memoize } from '../../../base/collections/memoize.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { agreeOnKey } from '../../../base/encryption/key-agreement.ts';
-import { hmacSha256 } from '../../../base/hash.ts';
-import { getOrCreate, memoize } from '../../../base/memoize.ts';
+import { hmacSha256 } from '../../../base/hash/hash.ts';
 import { type GroupRecord, type GroupSecrets, selfOf } from '../../../store/catalog/records/group.ts';
 import type { Peer } from '../peers.ts';
 import { greeting, joining } from './messages.ts';

@@ -1,10 +1,10 @@
 /** The parts of the server that the group uses. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
 import type { Clock } from '../../../base/clock.ts';
 import type { Address } from '../../../base/config/value.ts';
 import type { JobRunner } from '../../../base/jobs/runner.ts';
+import type { BlockMemory } from '../../../base/memory/block-memory.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
 import type { AccessKey, Account } from '../../../store/access/credentials.ts';

@@ -1,6 +1,6 @@
 /** Compares and adopts terms. move-home.ts describes the protocol. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { newId } from '../../../base/ids.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { type GroupRecord, groupCodec, groupKey, groupPositionCodec } from '../../../store/catalog/records/group.ts';
 import { transact, unchanged } from '../../../store/catalog/stored.ts';
 import type { Commit } from '../../../store/kv/kv.ts';

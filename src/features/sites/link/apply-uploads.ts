@@ -11,7 +11,7 @@
  * - Uploads have no tombstones, so a scan drops them all, and so do some new roles (roles/drop-copies.ts).
  */
 import { CopysetError } from '../../../base/errors.ts';
-import type { UploadId } from '../../../base/ids.ts';
+import type { UploadId } from '../../../contracts/storage/ids.ts';
 import { partCharge, uploadCharge } from '../../../store/catalog/charges.ts';
 import { findEarlyPart, hasNoBlocks } from '../../../store/catalog/early-parts.ts';
 import { reopenPut } from '../../../store/catalog/parts.ts';

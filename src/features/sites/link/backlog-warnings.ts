@@ -1,8 +1,8 @@
 /** Warns before a source gives up the log or the tombstones that a reader lacks, and says so afterwards. */
 
-import { getOrCreate } from '../../../base/memoize.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { dayMs } from '../../../base/units.ts';
-import { type Issue, issue } from '../../../clients/admin/issues.ts';
+import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import type { LogHead } from '../../../store/catalog/records/bucket-log.ts';
 import type { LinkReport } from '../../../store/catalog/records/link.ts';
 import { type ReplicatedBucket, readersOf } from '../../../store/catalog/replicated.ts';

@@ -3,10 +3,10 @@
  * confirmation of a standby waits for them. It leaves the others to the intake (blocks/intake.ts).
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { runForTeam } from '../../../base/async/current-team.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { crc32 } from '../../../base/hash.ts';
+import { crc32 } from '../../../base/hash/hash.ts';
+import { runForTeam } from '../../../base/teams/current-team.ts';
 import { classOf } from '../../../store/catalog/records/bucket.ts';
 import type { VersionName, VersionRecord } from '../../../store/catalog/records/version.ts';
 import type { PlacedRef } from '../../../store/object/content/manifest.ts';

@@ -3,8 +3,8 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import { MiB } from '../../../base/units.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { endPause } from '../../../store/catalog/quotas.ts';
 import { type BucketRecord, bucketCodec } from '../../../store/catalog/records/bucket.ts';
 import { type LinkRecord, linkCodec, linkKey } from '../../../store/catalog/records/link.ts';

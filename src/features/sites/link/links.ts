@@ -5,8 +5,8 @@
 
 import type { Semaphore } from '../../../base/async/semaphore.ts';
 import { hex } from '../../../base/bytes.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import type { BackgroundJob, JobRules } from '../../../base/jobs/runner.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
 import { rolesCodec } from '../../../store/catalog/records/bucket-sites.ts';
 import { type ReplicatedBucket, sourcesOf } from '../../../store/catalog/replicated.ts';
 import type { BlockParts } from '../blocks/intakes.ts';

@@ -5,8 +5,8 @@
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { settlesWithin } from '../../../base/clock.ts';
 import { isCopysetError } from '../../../base/errors.ts';
-import type { BucketId } from '../../../base/ids.ts';
 import type { BackgroundJob, JobRules } from '../../../base/jobs/runner.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
 import { answering, ask, type PeerMethod } from '../peers.ts';
 import { LogEnds } from '../protocol/log/log-ends.ts';

@@ -5,7 +5,7 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { type BucketId, newId } from '../../../base/ids.ts';
+import { type BucketId, newId } from '../../../contracts/storage/ids.ts';
 import { fieldsFor } from '../../../store/catalog/bucket-travel.ts';
 import { addBucket } from '../../../store/catalog/buckets.ts';
 import { findReplaceable } from '../../../store/catalog/find-version.ts';

@@ -2,7 +2,7 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { RejoinReport } from '../../../clients/admin/replication-status.ts';
+import type { RejoinReport } from '../../../contracts/admin/replication-status.ts';
 import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
 import { type BucketRecord, requestedQuota } from '../../../store/catalog/records/bucket.ts';

@@ -26,8 +26,8 @@
 import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
-import type { VersionLock } from '../../../base/object-lock.ts';
 import { MiB } from '../../../base/units.ts';
+import type { VersionLock } from '../../../contracts/s3/object-lock.ts';
 import { isEmpty } from '../../../store/catalog/buckets.ts';
 import { breaksCompliance, weakens } from '../../../store/catalog/object-lock.ts';
 import { sharesQuota } from '../../../store/catalog/quotas.ts';

@@ -10,11 +10,11 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { deadline } from '../../../base/clock.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { throwIfBug } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import type { BackgroundJob, JobRules, Round } from '../../../base/jobs/runner.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
 import { dayMs } from '../../../base/units.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { changeBucket, findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isReplica, isReplicated, type ReplicatedBucket, sourcesOf } from '../../../store/catalog/replicated.ts';

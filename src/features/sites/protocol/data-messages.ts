@@ -1,5 +1,5 @@
 /** The calls with which a site has a replica fetch data before the version exists. data-sender.ts explains them. */
-import type { UploadId } from '../../../base/ids.ts';
+import type { UploadId } from '../../../contracts/storage/ids.ts';
 import {
   blockRefField,
   idField,

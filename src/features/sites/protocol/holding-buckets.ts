@@ -2,7 +2,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { equalBytes, hex, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { sha256 } from '../../../base/hash.ts';
+import { sha256 } from '../../../base/hash/hash.ts';
 import { listBuckets, removeBucket } from '../../../store/catalog/buckets.ts';
 import { planVersions, removing } from '../../../store/catalog/plan-versions.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';

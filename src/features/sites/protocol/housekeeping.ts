@@ -2,7 +2,7 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex } from '../../../base/bytes.ts';
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { listBuckets } from '../../../store/catalog/buckets.ts';
 import { idKey, type RecordKind, rangeOf } from '../../../store/catalog/codec/keys.ts';
 import { absenceCheck } from '../../../store/catalog/confirm-reads.ts';

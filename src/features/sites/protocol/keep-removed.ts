@@ -4,8 +4,8 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { checkpointField, commitsFolder, entryOf } from '../../../base/checkpoints/commit-keys.ts';
-import { runOf } from '../../../base/checkpoints/pattern.ts';
+import { checkpointField, commitsFolder, entryOf } from '../../../contracts/checkpoints/commit-keys.ts';
+import { runOf } from '../../../contracts/checkpoints/pattern.ts';
 import { patternOf } from '../../../store/catalog/checkpoints.ts';
 import { listKeys } from '../../../store/catalog/listing.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';

@@ -1,5 +1,5 @@
 /** Wakes the callers in this process that wait for a link. Callers on other nodes must poll the catalog. */
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 
 export class LinkSignals {
   readonly #waiting = new Map<() => void, BucketId>();

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { BucketId } from '../../../base/ids.ts';
 import { GiB } from '../../../base/units.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import type { Tally } from '../../../store/catalog/records/kept.ts';
 import { notableLoss, withDeletion, withNewObjects } from './losses.ts';
 

@@ -1,5 +1,5 @@
 /** The calls that sites make about a bucket. Most go from the reader of a link to its source. */
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import {
   blockNameField,
   bytesField,

@@ -2,7 +2,7 @@
 
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
-import { type LinkRemedy, linkRemedies } from '../../../clients/admin/replication-status.ts';
+import { type LinkRemedy, linkRemedies } from '../../../contracts/admin/replication-status.ts';
 import { isWriter, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { setAsideBucketName } from './holding-buckets.ts';
 

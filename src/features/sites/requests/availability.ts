@@ -7,12 +7,12 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { currentTeam, runForTeam, serverTeam } from '../../../base/async/current-team.ts';
-import { TeamPlaces } from '../../../base/async/team-places.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
 import { settlesWithin } from '../../../base/clock.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
+import { currentTeam, runForTeam, serverTeam } from '../../../base/teams/current-team.ts';
+import { TeamPlaces } from '../../../base/teams/team-places.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { acceptsWrites, isReplica, isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';

@@ -12,14 +12,14 @@
  */
 
 import { type CallOptions, LinkedAbort } from '../../../base/async/abort.ts';
-import { shareOf } from '../../../base/async/fair-shares.ts';
-import { TeamPlaces } from '../../../base/async/team-places.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
-import { type PooledBuffer, unpooled } from '../../../base/byte-source.ts';
 import { concatBytes } from '../../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../../base/clock.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
-import { anonymousTeam } from '../../../base/team.ts';
+import { type PooledBuffer, unpooled } from '../../../base/streams/byte-source.ts';
+import { shareOf } from '../../../base/teams/fair-shares.ts';
+import { anonymousTeam } from '../../../base/teams/team.ts';
+import { TeamPlaces } from '../../../base/teams/team-places.ts';
 import { flagField, listField, textField, textMapField, uintField } from '../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, required } from '../../../store/catalog/codec/record.ts';
 import {

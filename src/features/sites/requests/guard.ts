@@ -16,13 +16,13 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { commitsFolder } from '../../../base/checkpoints/commit-keys.ts';
-import type { CheckpointInfo, CheckpointPage, LatestCheckpoint } from '../../../base/checkpoints/contract.ts';
 import { deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { BucketChangeOptions } from '../../../base/notifications.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { Wrapper } from '../../../base/wrapper.ts';
+import { commitsFolder } from '../../../contracts/checkpoints/commit-keys.ts';
+import type { CheckpointInfo, CheckpointPage, LatestCheckpoint } from '../../../contracts/checkpoints/contract.ts';
+import type { BucketChangeOptions } from '../../../contracts/s3/notifications.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import {
   isReplica,

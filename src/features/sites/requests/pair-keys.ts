@@ -4,8 +4,8 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { shareNextCall } from '../../../base/async/shared-call.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
 import { deadline } from '../../../base/clock.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { AccessKeyRecord } from '../../../store/catalog/records/access-key.ts';
 import type { ObjectStore } from '../../../store/object/store.ts';

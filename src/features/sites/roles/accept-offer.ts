@@ -1,7 +1,7 @@
 /** Creates this site's copy of a bucket that its home offers. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { counted } from '../../../base/counted.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { counted } from '../../../base/text/counted.ts';
 import { planNewBucket } from '../../../store/catalog/bucket-count.ts';
 import { sharedSettings, storedAs } from '../../../store/catalog/bucket-travel.ts';
 import { isEmpty } from '../../../store/catalog/buckets.ts';

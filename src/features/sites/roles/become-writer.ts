@@ -7,7 +7,7 @@
  * 3. It stores the ticket. It now accepts writes, and exchanges changes with all other writers.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { newId } from '../../../base/ids.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { type ReplicatedBucket, requireHome } from '../../../store/catalog/replicated.ts';
 import { answering, type PeerMethod } from '../peers.ts';

@@ -4,7 +4,7 @@
  */
 
 import { CopysetError, isCopysetError, needsForce } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { requireNoRules } from '../../../store/catalog/checkpoints.ts';
 import { removesOnlyAtHome } from '../../../store/catalog/object-lock.ts';
 import { isPlaceholder } from '../../../store/catalog/placeholders.ts';

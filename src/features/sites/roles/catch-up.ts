@@ -12,9 +12,9 @@
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { BucketId } from '../../../base/ids.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
 import {
   type ReplicatedBucket,

@@ -12,7 +12,7 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
-import type { ObjectLockSetting } from '../../../base/object-lock.ts';
+import type { ObjectLockSetting } from '../../../contracts/s3/object-lock.ts';
 import { changeBucket } from '../../../store/catalog/buckets.ts';
 import { requireVersioning, withObjectLock } from '../../../store/catalog/object-lock.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';

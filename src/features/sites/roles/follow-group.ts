@@ -7,9 +7,9 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { newId } from '../../../base/ids.ts';
 import { cmd } from '../../../base/shell.ts';
-import { nameBuckets } from '../../../clients/admin/replication-status.ts';
+import { nameBuckets } from '../../../contracts/admin/replication-status.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { readConfirmed } from '../../../store/catalog/confirm-reads.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isHome, isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';

@@ -3,9 +3,9 @@
  * (complete-standby.ts), and any other site continues none.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { counted } from '../../../base/counted.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { UploadId } from '../../../base/ids.ts';
+import { counted } from '../../../base/text/counted.ts';
+import type { UploadId } from '../../../contracts/storage/ids.ts';
 import { locksInForce, revokeLocks } from '../../../store/catalog/app-locks.ts';
 import { abortUploadsIf } from '../../../store/catalog/parts.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';

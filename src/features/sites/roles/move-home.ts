@@ -11,7 +11,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { logHeadCodec, logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { linkCodec, linkKey } from '../../../store/catalog/records/link.ts';

@@ -1,8 +1,8 @@
 /** The commit with which a site makes itself the home of a bucket, without the old home. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import { cmd } from '../../../base/shell.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { linkCodec, linkKey } from '../../../store/catalog/records/link.ts';
 import { isWriter, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';

@@ -4,8 +4,8 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, needsForce } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import { cmd } from '../../../base/shell.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { findBucket, isEmpty } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isHome, isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';

@@ -6,7 +6,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
 import type { BucketSites, SiteRoles } from '../../../store/catalog/records/bucket-sites.ts';

@@ -14,7 +14,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
-import type { TakeOver } from '../../../clients/admin/replication-status.ts';
+import type { TakeOver } from '../../../contracts/admin/replication-status.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';

@@ -15,10 +15,10 @@
 import { posix } from 'node:path';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
 import type { Content } from '../../../clients/transfer/copy-version.ts';
 import { isFileName } from '../../../clients/transfer/files.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import type { TargetRecord } from '../../../store/catalog/records/target.ts';
 import type { Destination, Found, Write } from '../destination.ts';
 import type { FileEntry, Files } from './files.ts';

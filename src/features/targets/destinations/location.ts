@@ -1,10 +1,10 @@
 /** Parses the directory or URL of a target, and finds out whether two of them share files. */
 import { resolve } from 'node:path';
 import { unescape as decodePercents } from 'node:querystring';
-import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { checkS3Url, parseS3Url } from '../../../clients/s3/location.ts';
 import { isHdfsLocation, parseHdfsLocation } from '../../../clients/webhdfs/location.ts';
+import { isUrl } from '../../../contracts/storage/volume-location.ts';
 
 export type Location = {
   readonly kind: 'directory' | 's3' | 'hdfs';

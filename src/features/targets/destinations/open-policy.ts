@@ -3,9 +3,9 @@ import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.t
 import type { S3Path } from '../../../clients/s3/client.ts';
 import { isDenied } from '../../../clients/transfer/denied.ts';
 import type { Connection } from '../../../clients/transfer/transfer.ts';
-import { emptyContext } from '../../../store/access/action.ts';
+import { emptyContext } from '../../../contracts/policy/action.ts';
+import { parsePolicy } from '../../../contracts/policy/policy.ts';
 import { decide } from '../../../store/access/decide.ts';
-import { parsePolicy } from '../../../store/access/policy.ts';
 
 /** Rejects with `conflict` if the bucket's policy may let strangers read the path. The error names the `outcome`. */
 export async function refuseIfOpen(client: Connection, path: S3Path, outcome: string): Promise<void> {

@@ -3,9 +3,9 @@
  * change to the server list moves only the blocks of the servers that were added or removed.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { BlockName } from '../../../base/block-name.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { scorerOf, seedOf } from '../../../base/rendezvous.ts';
+import type { BlockName } from '../../../contracts/storage/block-name.ts';
+import { scorerOf, seedOf } from '../../../contracts/storage/rendezvous.ts';
 import { type CacheServers, keyOfPart, type PartName } from '../cache-servers.ts';
 import { CacheConnection, type ClientTls, type Frame, type Protocol, type ServerAddress } from '../connection.ts';
 

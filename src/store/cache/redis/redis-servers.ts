@@ -4,9 +4,9 @@
  * (docs/design/reads.md).
  */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
-import type { BlockName } from '../../../base/block-name.ts';
 import { emptyBytes } from '../../../base/bytes.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import { type CacheServers, keyOfPart, type PartName } from '../cache-servers.ts';
 import { type Command, ErrorReply, type RedisNode, type RedisReply, withoutError } from './redis-node.ts';
 import { Router, type RouterOptions } from './router.ts';

@@ -2,10 +2,11 @@
  * Tracks the servers of one Redis cache and routes each block to its servers. With Sentinel or Redis Cluster, the
  * router refreshes the topology regularly while the cache is in use, so that it follows failovers.
  */
-import type { BlockName } from '../../../base/block-name.ts';
+
 import { settlesWithin, systemClock } from '../../../base/clock.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
+import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import type { ClientTls, ServerAddress } from '../connection.ts';
 import { type Command, type NodeOptions, RedisNode } from './redis-node.ts';
 import { askCluster, askSentinel, onlyShard, type Shard, slotOf } from './topology.ts';

@@ -1,10 +1,10 @@
 /** The field types of records and their encoding. */
 import { assert } from '../../../base/assert.ts';
-import { type BlockName, blockNameBytes, decodeBlockName } from '../../../base/block-name.ts';
-import { ByteReader, type ByteWriter, decodeVarint } from '../../../base/byte-stream.ts';
 import { equalBytes, fromUtf8, hex } from '../../../base/bytes.ts';
-import { checksumKinds, checksumTypes, type ObjectChecksum } from '../../../base/checksum.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { ByteReader, type ByteWriter, decodeVarint } from '../../../base/streams/byte-stream.ts';
+import { checksumKinds, checksumTypes, type ObjectChecksum } from '../../../contracts/s3/checksum.ts';
+import { type BlockName, blockNameBytes, decodeBlockName } from '../../../contracts/storage/block-name.ts';
 
 export type FieldCodec<T> = { write(writer: ByteWriter, value: T): void; decode(bytes: Uint8Array): T };
 

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { compareBytes, successor, utf8 } from '../../../base/bytes.ts';
-import type { BucketId, UploadId } from '../../../base/ids.ts';
+import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
 import { partKey, partsOf } from '../records/part.ts';
 import { uploadKey, uploadsIn } from '../records/upload.ts';
 import { versionKey, versionsIn, versionsOf, versionTailBytes } from '../records/version.ts';

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import type { BlockName } from '../../../base/block-name.ts';
-import { ByteWriter } from '../../../base/byte-stream.ts';
+import { ByteWriter } from '../../../base/streams/byte-stream.ts';
+import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import {
   blockRefField,
   bytesField,

@@ -9,8 +9,9 @@
  * Tags are frozen. Unknown fields are preserved and written back. The version byte increases only when older programs
  * would misread the record, so a record with a newer version is rejected.
  */
-import { ByteReader, ByteWriter } from '../../../base/byte-stream.ts';
+
 import { CopysetError } from '../../../base/errors.ts';
+import { ByteReader, ByteWriter } from '../../../base/streams/byte-stream.ts';
 import type { FieldCodec } from './fields.ts';
 
 type Field<T> = { readonly tag: number; readonly codec: FieldCodec<T>; readonly optional: boolean };

@@ -9,9 +9,9 @@ import {
   entryOf,
   isMark,
   parseCommitKey,
-} from '../../../base/checkpoints/commit-keys.ts';
-import { foldersAround } from '../../../base/last-files/names.ts';
-import { hashMetadata, isDocumentKey, isRevisionFileKey } from '../../../clients/hub/format/layout.ts';
+} from '../../../contracts/checkpoints/commit-keys.ts';
+import { foldersAround } from '../../../contracts/checkpoints/last-files/names.ts';
+import { hashMetadata, isDocumentKey, isRevisionFileKey } from '../../../contracts/hub/layout.ts';
 import type { Kv } from '../../kv/kv.ts';
 import type { BucketRecord } from '../records/bucket.ts';
 import { type VersionRecord, versionCodec, versionsIn } from '../records/version.ts';

@@ -3,7 +3,7 @@
  * "Lifecycle configuration elements" and "Expiring objects" in the Amazon S3 User Guide.
  */
 
-import { memoize } from '../../../base/memoize.ts';
+import { memoize } from '../../../base/collections/memoize.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { Lifecycle, LifecycleRule } from '../records/lifecycle.ts';
 import type { UploadRecord } from '../records/upload.ts';

@@ -29,7 +29,7 @@ const trustFields = {
 
 export type TrustRecord = RecordOf<typeof trustFields>;
 
-/** The fields of `TeamLimits` in base/team.ts. */
+/** The fields of `TeamLimits` in base/teams/team.ts. */
 const limitFields = {
   requests: optional(1, uintField),
   readBytes: optional(2, uintField),

@@ -1,6 +1,6 @@
 /** The locks that applications take to exclude each other. They have nothing to do with S3 Object Lock. */
 import { utf8 } from '../../../base/bytes.ts';
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

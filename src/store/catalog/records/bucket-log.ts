@@ -3,7 +3,7 @@
  * numbered batches. features/sites/protocol/log/log-writer.ts appends to the logs, and replicas read them.
  * features/sites/protocol/log/invariants.ts asserts the invariants of these records.
  */
-import type { BucketId, UploadId } from '../../../base/ids.ts';
+import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
 import { bytesField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

@@ -1,8 +1,8 @@
 /** A bucket and its settings. It is found by name; its content is stored under its id. */
 
-import { cannedAcls, objectOwnerships } from '../../../base/acl.ts';
-import { codeOfClass, fragmentCount } from '../../../base/erasure-code.ts';
-import type { BucketId } from '../../../base/ids.ts';
+import { cannedAcls, objectOwnerships } from '../../../contracts/s3/acl.ts';
+import { codeOfClass, fragmentCount } from '../../../contracts/storage/erasure-code.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import {
   enumField,
   flagField,
@@ -52,7 +52,7 @@ const unseenWriteFields = {
 
 export type UnseenWrite = RecordOf<typeof unseenWriteFields>;
 
-/** clients/hub/format/namespaces.ts explains these fields. */
+/** contracts/hub/namespaces.ts explains these fields. */
 const hubNamespaceFields = {
   name: required(1, textField),
   state: required(2, enumField(['local', 'upstream', 'mixed'])),
@@ -65,7 +65,7 @@ const hubNamespacesFields = {
 };
 
 /** Each field also has a row in ../bucket-travel.ts. */
-/** base/checkpoints/contract.ts explains the fields. */
+/** contracts/checkpoints/contract.ts explains the fields. */
 const checkpointRuleCodec = defineRecord('checkpoint rule', 1, {
   pattern: required(1, textField),
   keep: optional(3, uintField),

@@ -1,5 +1,5 @@
 /** The state of the copy of the catalog that a volume keeps. All nodes report it from here. */
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

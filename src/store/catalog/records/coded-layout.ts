@@ -1,9 +1,10 @@
 /** The layout of a coded class. It is version 2 of the layout record. */
-import { partitionCount } from '../../../base/block-name.ts';
-import { ByteReader } from '../../../base/byte-stream.ts';
-import { codeOfClass, fragmentCount } from '../../../base/erasure-code.ts';
+
 import { CopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { ByteReader } from '../../../base/streams/byte-stream.ts';
+import { partitionCount } from '../../../contracts/storage/block-name.ts';
+import { codeOfClass, fragmentCount } from '../../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { type ClassLayout, type CodedSlots, codedLayout, type Slot } from '../../layout/layout.ts';
 import { type FieldCodec, idField, listField, textField, uintField } from '../codec/fields.ts';
 import { defineRecord, optional, required } from '../codec/record.ts';

@@ -1,5 +1,5 @@
 /** Says how many versions with one content id are charged to a bucket's quota as one. See ../shared-content.ts. */
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, required } from '../codec/record.ts';

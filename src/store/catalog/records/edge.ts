@@ -1,6 +1,6 @@
 /** The edges of a site, and what each has last reported. docs/design/edges.md explains the design. */
 
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { bytesField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

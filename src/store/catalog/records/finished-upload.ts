@@ -2,7 +2,7 @@
  * The result of a completed multipart upload. It is stored for a day, so that a client that missed the response can
  * repeat the request. A different completion of the same upload is rejected.
  */
-import type { BucketId, UploadId } from '../../../base/ids.ts';
+import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
 import { bytesField, idField, recordField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

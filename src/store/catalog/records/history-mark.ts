@@ -2,7 +2,7 @@
  * A mark is a point in the catalog's history. Every server process is a writer with a random id, and numbers its own
  * marks. So no other process can make up for a mark that a restore has removed, however much it writes.
  */
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { idField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

@@ -1,5 +1,5 @@
 /** How far a long job has come. The record names the job's subject, so that it can be removed when that is gone. */
-import type { BucketId, VolumeId } from '../../../base/ids.ts';
+import type { BucketId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { bytesField, idField, textField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

@@ -2,7 +2,7 @@
  * A site *keeps* the versions that another site's deletes remove, so that the deletes can be undone
  * (features/sites/admin/undo). The value of a kept version is its version record with `removedAtMs`.
  */
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import type { Put } from '../../kv/kv.ts';
 import { idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';

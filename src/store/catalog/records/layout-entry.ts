@@ -3,9 +3,9 @@
  * expects that epoch, so a write that raced with a layout change checks its placement again.
  */
 
-import { ByteReader, ByteWriter } from '../../../base/byte-stream.ts';
 import { asBuffer } from '../../../base/bytes.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { ByteReader, ByteWriter } from '../../../base/streams/byte-stream.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { ClassLayout, Copyset, PlacementRule } from '../../layout/layout.ts';
 import { cachedField, type FieldCodec, idField, listField, textField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf, uint16Key } from '../codec/keys.ts';

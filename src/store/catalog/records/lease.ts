@@ -3,7 +3,7 @@
  * have one prefix, so that a node reads all of them in one call, and so that a migration can leave them behind.
  */
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
-import type { ProcessId, VolumeId } from '../../../base/ids.ts';
+import type { ProcessId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { flagField, idField, listField, textField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

@@ -1,5 +1,5 @@
 /** The lifecycle rules of a bucket, which are part of its record, and the state of the job that applies them. */
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import {
   bytesField,
   enumField,

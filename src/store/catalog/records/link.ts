@@ -2,7 +2,7 @@
  * The records of links. A link replicates one bucket from a source site to a reading site; see
  * features/sites/link/link.ts. features/sites/roles/link-invariants.ts asserts the invariants of these records.
  */
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { bytesField, enumField, flagField, idField, recordField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

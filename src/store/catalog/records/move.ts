@@ -3,7 +3,7 @@
  * rewrites the record. A scan that moves the objects can therefore delete the record only if no such commit happened
  * during the scan.
  */
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import type { Put } from '../../kv/kv.ts';
 import { idField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';

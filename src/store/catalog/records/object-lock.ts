@@ -1,5 +1,5 @@
 /** The fields of object lock in the records of buckets, versions and uploads. */
-import { retentionModes } from '../../../base/object-lock.ts';
+import { retentionModes } from '../../../contracts/s3/object-lock.ts';
 import { enumField, flagField, idField, recordField, uintField } from '../codec/fields.ts';
 import { defineRecord, optional, required } from '../codec/record.ts';
 

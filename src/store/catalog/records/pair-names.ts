@@ -1,5 +1,5 @@
 /** What a site of a protected pair records about the names of buckets. features/sites/roles/names uses the records. */
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { idField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

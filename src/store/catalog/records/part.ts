@@ -1,5 +1,5 @@
 /** A part of a multipart upload. It references its blocks until the upload is completed or aborted. */
-import type { BucketId, UploadId } from '../../../base/ids.ts';
+import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
 import {
   blockRefField,
   bytesField,

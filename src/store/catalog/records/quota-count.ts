@@ -4,7 +4,7 @@
  */
 import { present } from '../../../base/assert.ts';
 import { concatBytes, prefixEnd, successor } from '../../../base/bytes.ts';
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { bytesField, flagField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { defineRecord, optional, type RecordCodec, type RecordOf, required } from '../codec/record.ts';
 import type { BucketRecord } from './bucket.ts';

@@ -3,7 +3,7 @@
  * from only one, so concurrent writes rarely change the same record. Buckets without a quota have no shares.
  * Shares come in pages of 16, and only large sites have more than one page (quota-pages.ts).
  */
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

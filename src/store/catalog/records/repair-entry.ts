@@ -1,6 +1,11 @@
 /** An entry of the repair queue: a block with fewer good copies than its class requires. */
-import { type BlockName, decodeBlockName, encodeBlockName, partitionCount } from '../../../base/block-name.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import {
+  type BlockName,
+  decodeBlockName,
+  encodeBlockName,
+  partitionCount,
+} from '../../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { blockNameField, idField, listField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf, uint16Key } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

@@ -1,5 +1,5 @@
 /** The store: its id, its format level, and the settings that cannot change after its creation. */
-import { accountIdOf, type StoreId } from '../../../base/ids.ts';
+import { accountIdOf, type StoreId } from '../../../contracts/storage/ids.ts';
 import { bytesField, enumField, idField, recordField, textField, uintField } from '../codec/fields.ts';
 import { keyOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordCodec, type RecordOf, required } from '../codec/record.ts';

@@ -1,7 +1,7 @@
 /** The records of foreign targets. src/features/targets explains how they are used. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { enumField, flagField, idField, listField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

@@ -3,7 +3,7 @@
  * site; the absence of a version never does. A site never has both a version and its tombstone, because one commit
  * replaces the former with the latter. features/sites/link/drop-tombstones.ts says when a tombstone may be dropped.
  */
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import type { Put } from '../../kv/kv.ts';
 import { uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';

@@ -1,5 +1,5 @@
 /** A block that garbage collection found unreferenced. A write that needs the block deletes the record. */
-import { type BlockName, decodeBlockName, encodeBlockName } from '../../../base/block-name.ts';
+import { type BlockName, decodeBlockName, encodeBlockName } from '../../../contracts/storage/block-name.ts';
 import { uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf, uint16Key } from '../codec/keys.ts';
 import { defineRecord, type RecordOf, required } from '../codec/record.ts';

@@ -1,8 +1,8 @@
 /** A multipart upload that is neither completed nor aborted. */
 
-import { cannedAcls } from '../../../base/acl.ts';
 import { utf8 } from '../../../base/bytes.ts';
-import type { BucketId, UploadId } from '../../../base/ids.ts';
+import { cannedAcls } from '../../../contracts/s3/acl.ts';
+import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
 import {
   checksumKindField,
   checksumTypeField,

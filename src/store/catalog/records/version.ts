@@ -3,9 +3,9 @@
  * refers to a manifest (a tree of references, stored as blocks). The versions of a key are sorted newest first.
  */
 
-import { cannedAcls } from '../../../base/acl.ts';
 import { equalBytes, hex, successor } from '../../../base/bytes.ts';
-import type { BucketId, UploadId } from '../../../base/ids.ts';
+import { cannedAcls } from '../../../contracts/s3/acl.ts';
+import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
 import {
   type BlockRef,
   blockRefField,

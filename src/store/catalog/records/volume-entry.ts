@@ -1,6 +1,6 @@
 /** A volume: its location and its state. */
 import { hex } from '../../../base/bytes.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { DomainPath } from '../../layout/layout.ts';
 import {
   enumField,

@@ -3,7 +3,7 @@
  * was written at or before `position`. If a volume has a lower position when it is opened, it was restored from an old
  * backup.
  */
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { flagField, idField, listField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

@@ -4,7 +4,7 @@
  * much of a disk's time. The range is then requested explicitly, which reads nothing else.
  */
 import { readFile } from 'node:fs/promises';
-import { pageBytes } from '../../../base/libc.ts';
+import { pageBytes } from '../../../base/os/libc.ts';
 import { KiB } from '../../../base/units.ts';
 
 export type DeviceQueue = {

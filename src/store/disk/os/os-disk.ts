@@ -7,8 +7,8 @@ import { basename, dirname, resolve } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { slicePieces, totalBytes } from '../../../base/bytes.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
-import { type FileSpan, libc } from '../../../base/libc.ts';
-import { diskNamesOf } from '../../../base/mounts.ts';
+import { type FileSpan, libc } from '../../../base/os/libc.ts';
+import { diskNamesOf } from '../../../base/os/mounts.ts';
 import { heldIfAbortable, openAbortable, runAbortable } from '../calls.ts';
 import { assertDirect } from '../direct.ts';
 import {

@@ -2,7 +2,7 @@
  * Notices when bytes that were read from a file may come from the device a second time, and so may differ. That takes
  * an eviction, and then a read nearby that misses the page cache, because the kernel reads ahead.
  */
-import { libc } from '../../../base/libc.ts';
+import { libc } from '../../../base/os/libc.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
 

@@ -4,7 +4,7 @@
  */
 import { access } from 'node:fs/promises';
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 
 /** This is half of the threads that bin/runtime.mjs asks for. */
 const sharedThreads = 64;

@@ -7,8 +7,8 @@
  * if the change does not fit the members.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
 import { Endpoint, type EndpointOptions, generated } from './endpoint.ts';
 import { AlarmRequest_AlarmAction, AlarmType, Cluster, KV, Maintenance } from './generated/rpc_pb.js';
 import type { ManagedCluster } from './survey.ts';

@@ -5,8 +5,8 @@
 import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { concatBytes, fromUtf8, prefixEnd, utf8 } from '../../../base/bytes.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
 import type { Revision } from '../kv.ts';
 import type { DatabaseMember } from '../members.ts';
 import { type Answer, type EtcdRecord, orDamage, type Read, verifiedRecords } from './answers.ts';

@@ -5,7 +5,7 @@
  */
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import { asBuffer } from '../../../base/bytes.ts';
-import { crc32c } from '../../../base/hash.ts';
+import { crc32c } from '../../../base/hash/hash.ts';
 import type { Commit } from '../kv.ts';
 import { bytesOfEntry } from '../pages.ts';
 

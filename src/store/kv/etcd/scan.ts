@@ -2,7 +2,7 @@
 import { compareBytes, equalBytes, successor } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { startHash } from '../../../base/hash.ts';
+import { startHash } from '../../../base/hash/hash.ts';
 import { checksumIn } from '../checksum.ts';
 import { maxPageBytes, type Revision } from '../kv.ts';
 import type { VerifyOptions } from '../verification.ts';

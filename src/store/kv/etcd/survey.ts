@@ -4,8 +4,8 @@
  */
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { settlesWithin } from '../../../base/clock.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
 import { uncheckedError } from '../checksum.ts';
 import type { DatabaseMember, DatabaseMembers } from '../members.ts';
 import { orDamage, verifiedRecords } from './answers.ts';

@@ -11,7 +11,7 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import { present } from '../../../base/assert.ts';
 import { asBuffer, concatBytes, emptyBytes, equalBytes, prefixEnd, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { sha256 } from '../../../base/hash.ts';
+import { sha256 } from '../../../base/hash/hash.ts';
 import { withChecksum } from '../checksum.ts';
 import { mapKey } from '../draft.ts';
 import type { Commit, CommitResult, Entry, Expectation, Revision } from '../kv.ts';

@@ -4,7 +4,7 @@
  */
 import { assert, present } from '../../../base/assert.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { StoreId, VolumeId } from '../../../base/ids.ts';
+import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import type { Change, Entry } from '../kv.ts';
 import type { KvSnapshot, StagingKv } from '../staging.ts';
 import type { Point } from './core/history.ts';

@@ -12,7 +12,7 @@ import { raceAbort } from '../../../base/async/abort.ts';
 import { allDone } from '../../../base/async/promises.ts';
 import { deadline } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { sameVolumes } from './core/recovery.ts';
 import type { JournalPlace } from './files.ts';
 import { whileCopying } from './fill-journal.ts';

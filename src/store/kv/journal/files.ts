@@ -4,7 +4,7 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { StoreId, VolumeId } from '../../../base/ids.ts';
+import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import type { Disk, DiskFile } from '../../disk/disk.ts';
 
 /**

@@ -7,7 +7,7 @@ import { assert } from '../../../base/assert.ts';
 import { throwIfAborted } from '../../../base/async/abort.ts';
 import { allDone } from '../../../base/async/promises.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { StoreId } from '../../../base/ids.ts';
+import type { StoreId } from '../../../contracts/storage/ids.ts';
 import type { Entry } from '../kv.ts';
 import type { KvSnapshot, StagingKv } from '../staging.ts';
 import type { JournalSet, Point } from './core/history.ts';

@@ -6,7 +6,7 @@ import { present } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { type CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
-import type { StoreId, VolumeId } from '../../../base/ids.ts';
+import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import type { Change, Revision } from '../kv.ts';
 import { AdoptedHistory } from './catch-up.ts';
 import { comparePoints } from './core/history.ts';

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { present } from '../../../base/assert.ts';
 import { utf8 } from '../../../base/bytes.ts';
-import { newId, type StoreId, type VolumeId } from '../../../base/ids.ts';
 import { type Random, seededRandom } from '../../../base/random.ts';
+import { newId, type StoreId, type VolumeId } from '../../../contracts/storage/ids.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import type { JournalSet, Point } from './core/history.ts';
 import type { IntactJournal } from './core/recovery.ts';

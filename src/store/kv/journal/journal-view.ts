@@ -2,7 +2,7 @@
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { isCopysetError } from '../../../base/errors.ts';
-import type { StoreId, VolumeId } from '../../../base/ids.ts';
+import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import type { KvStatus } from '../kv.ts';
 import { HistoryWalk, type Point } from './core/history.ts';
 import type { JournalReport } from './core/recovery.ts';

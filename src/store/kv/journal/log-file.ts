@@ -6,8 +6,8 @@ import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { asBuffer, totalBytes } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { crc32c } from '../../../base/hash.ts';
-import type { StoreId } from '../../../base/ids.ts';
+import { crc32c } from '../../../base/hash/hash.ts';
+import type { StoreId } from '../../../contracts/storage/ids.ts';
 import type { Disk, DiskEntry, DiskFile } from '../../disk/disk.ts';
 import type { JournalSet, Point } from './core/history.ts';
 import {

@@ -1,9 +1,9 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { asBuffer, concatBytes } from '../../../base/bytes.ts';
-import { crc32c } from '../../../base/hash.ts';
-import { newId, type StoreId, type VolumeId } from '../../../base/ids.ts';
+import { crc32c } from '../../../base/hash/hash.ts';
 import { seededRandom } from '../../../base/random.ts';
+import { newId, type StoreId, type VolumeId } from '../../../contracts/storage/ids.ts';
 import { decodeChanges, encodeChanges } from '../change-codec.ts';
 import {
   type Content,

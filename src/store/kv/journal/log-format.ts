@@ -6,8 +6,8 @@
  */
 import { asBuffer, equalBytes, hex, shortLivedBuffer } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { crc32c, digestBytes, sha256 } from '../../../base/hash.ts';
-import { idBytes, type StoreId, type VolumeId } from '../../../base/ids.ts';
+import { crc32c, digestBytes, sha256 } from '../../../base/hash/hash.ts';
+import { idBytes, type StoreId, type VolumeId } from '../../../contracts/storage/ids.ts';
 import { decodeChanges, encodeChanges } from '../change-codec.ts';
 import type { Change, Revision } from '../kv.ts';
 import type { JournalSet, Point, Term } from './core/history.ts';

@@ -6,7 +6,7 @@
 import { present } from '../../../base/assert.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
-import type { StoreId, VolumeId } from '../../../base/ids.ts';
+import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import type { DiskLock } from '../../disk/disk.ts';
 import type { Revision } from '../kv.ts';
 import type { JournalSet, Point } from './core/history.ts';

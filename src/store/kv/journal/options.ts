@@ -3,9 +3,9 @@
 import type { Gather } from '../../../base/async/gather.ts';
 import type { Clock } from '../../../base/clock.ts';
 import type { CopysetError } from '../../../base/errors.ts';
-import type { StoreId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
+import type { StoreId } from '../../../contracts/storage/ids.ts';
 import type { CommitQueueLimits } from '../commit-queue.ts';
 import type { StagingKv } from '../staging.ts';
 import type { Remaining } from './core/recovery.ts';

@@ -15,7 +15,7 @@ import { present } from '../../../base/assert.ts';
 import { raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
-import { newId, type VolumeId } from '../../../base/ids.ts';
+import { newId, type VolumeId } from '../../../contracts/storage/ids.ts';
 import { AdoptedHistory, catchUp } from './catch-up.ts';
 import type { JournalSet, PlacedSet } from './core/history.ts';
 import { type Point, sharedSequence, type Term } from './core/history.ts';

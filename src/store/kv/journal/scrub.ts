@@ -4,7 +4,7 @@
  */
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { CopysetError, type ErrorCode, isCopysetError, toCopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { type ReadableDisk, snapshotName } from './files.ts';
 import type { JournalService } from './group.ts';
 import { type JournalProblem, type VerifiedJournal, verifyJournal } from './journal-view.ts';

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { utf8 } from '../../../base/bytes.ts';
-import { newId, type StoreId, type VolumeId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
+import { newId, type StoreId, type VolumeId } from '../../../contracts/storage/ids.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import type { Entry } from '../kv.ts';
 import { MemoryKv } from '../memory/memory-kv.ts';

@@ -3,11 +3,11 @@
  * header, batches of entries, and an end chunk. It can therefore be written and read with limited memory.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { ByteReader, ByteWriter } from '../../../base/byte-stream.ts';
 import { asBuffer, equalBytes, fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { crc32c, digestBytes, startHash } from '../../../base/hash.ts';
-import type { StoreId, VolumeId } from '../../../base/ids.ts';
+import { crc32c, digestBytes, startHash } from '../../../base/hash/hash.ts';
+import { ByteReader, ByteWriter } from '../../../base/streams/byte-stream.ts';
+import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { times } from '../change-codec.ts';
 import type { Entry, KvStatus } from '../kv.ts';

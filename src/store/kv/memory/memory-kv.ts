@@ -6,8 +6,8 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { boundsOf, Draft, mapKey } from '../draft.ts';
 import { evaluate, replay } from '../evaluate.ts';
 import {

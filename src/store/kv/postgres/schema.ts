@@ -1,7 +1,7 @@
 /** The tables and procedures of the catalog, and their creation. See docs/formats/catalog-postgres.md. */
 import pg from 'pg';
 import { CopysetError } from '../../../base/errors.ts';
-import { lowestFormatLevel, requireReleasedLevel } from '../../../base/format-level.ts';
+import { lowestFormatLevel, requireReleasedLevel } from '../../../contracts/storage/format-level.ts';
 import { firstCheckedLevel, uncheckedError } from '../checksum.ts';
 
 /** The quoted names of the schema and of everything in it. */

@@ -9,9 +9,9 @@ import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { type Permit, Semaphore } from '../../../base/async/semaphore.ts';
 import { Steps } from '../../../base/async/steps.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { CommitQueue, type CommitQueueLimits } from '../commit-queue.ts';
 import { type Evaluation, evaluate, replay } from '../evaluate.ts';
 import {

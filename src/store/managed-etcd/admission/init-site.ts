@@ -20,7 +20,7 @@ import { managedCatalog } from '../../../base/config/value.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
-import type { JobProgress } from '../../../clients/admin/contract.ts';
+import type { JobProgress } from '../../../contracts/admin/contract.ts';
 import type { AccessKey } from '../../access/credentials.ts';
 import { findSiteRecord, type SiteNode, writeSiteRecord } from '../../catalog/records/site.ts';
 import { defaultName } from '../../cluster/open-node.ts';

@@ -1,7 +1,7 @@
 /** Tells operators what the voters of their site survive, and why a node cannot give up its voter. */
 
 import { cmd } from '../../../base/shell.ts';
-import type { SlowDisk } from '../../../clients/admin/managed-members.ts';
+import type { SlowDisk } from '../../../contracts/admin/managed-members.ts';
 import type { MemberChanges } from '../../catalog/records/member-changes.ts';
 import type { EtcdMember } from '../../kv/etcd/control.ts';
 import type { DatabaseMember, DatabaseMembers } from '../../kv/members.ts';

@@ -1,7 +1,7 @@
 /** What a node knows about the disk of its own member, and about those of slow members. slow-disk.ts fills it in. */
 import { join } from 'node:path';
 import { systemClock } from '../../../base/clock.ts';
-import type { SlowDisk } from '../../../clients/admin/managed-members.ts';
+import type { SlowDisk } from '../../../contracts/admin/managed-members.ts';
 import type { LocalMember } from '../local-member.ts';
 import { isSilent, type SyncCounters, SyncMeter, type SyncTimes, slowSyncMs } from './core/sync-times.ts';
 

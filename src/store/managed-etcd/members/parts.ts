@@ -3,7 +3,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import type { Log } from '../../../base/observe/log.ts';
-import type { SystemDiskStatus } from '../../../clients/admin/system-disk.ts';
+import type { SystemDiskStatus } from '../../../contracts/admin/system-disk.ts';
 import type { EtcdControl, EtcdMember } from '../../kv/etcd/control.ts';
 import type { Kv } from '../../kv/kv.ts';
 import type { DatabaseMember } from '../../kv/members.ts';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { expect, test } from 'vitest';
-import { maxNewcomers } from '../../../base/newcomers.ts';
+import { maxNewcomers } from '../../../base/net/newcomers.ts';
 import type { SiteFile } from '../../startup/site/site-file.ts';
 import { openRelay } from './relay.ts';
 

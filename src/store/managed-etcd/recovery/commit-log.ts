@@ -10,7 +10,7 @@ import { appendFile, readdir, readFile, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import { BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
 import { CopysetError } from '../../../base/errors.ts';
-import { crc32c } from '../../../base/hash.ts';
+import { crc32c } from '../../../base/hash/hash.ts';
 
 const types = { entry: 2n, state: 3n, firstCrc: 4n };
 const headerBytes = 8;

@@ -1,8 +1,8 @@
 /** The decisions of a recovery: whether it may begin, and which source it uses. This file has no I/O. */
 
 import { CopysetError } from '../../../base/errors.ts';
-import { movedNodesAdvice, type SlowDisk, slowDiskHint } from '../../../clients/admin/managed-members.ts';
-import { describeSystemDisk, type SystemDiskStatus } from '../../../clients/admin/system-disk.ts';
+import { movedNodesAdvice, type SlowDisk, slowDiskHint } from '../../../contracts/admin/managed-members.ts';
+import { describeSystemDisk, type SystemDiskStatus } from '../../../contracts/admin/system-disk.ts';
 import { isReplaced, lineageOf, type Standing } from './standing.ts';
 
 /** A state of the catalog: that of a node's member of etcd, or a copy in a volume that the node can read. */

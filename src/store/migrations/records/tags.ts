@@ -3,9 +3,10 @@
  * The steps use this in place of the codecs, so they stay right when those change. Malformed bytes throw
  * `format.damaged`.
  */
-import { ByteReader, ByteWriter, decodeVarint } from '../../../base/byte-stream.ts';
+
 import { equalBytes, fromUtf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { ByteReader, ByteWriter, decodeVarint } from '../../../base/streams/byte-stream.ts';
 
 export type Change = (bytes: Uint8Array) => Uint8Array;
 

@@ -2,9 +2,10 @@
  * Maps a record of a level up to 6 to level 11. These levels only added to each other, and a store raised its level
  * only when it used an addition. So one step reads them all.
  */
-import { ByteWriter, decodeVarint } from '../../../base/byte-stream.ts';
+
 import { concatBytes, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { ByteWriter, decodeVarint } from '../../../base/streams/byte-stream.ts';
 import type { Put } from '../../kv/kv.ts';
 import { withoutRepeatedNames, withRenamedActions } from './policies.ts';
 import { type Change, eachItem, editing, editingIfAny, Fields, itemsOf, startsWith, textOf, uint } from './tags.ts';

@@ -12,10 +12,10 @@ import { startLocalPostgres } from '../../../../tools/engines/local-postgres.ts'
 import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
 import { concatBytes, utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { newId, type ProcessId } from '../../../base/ids.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
+import { newId, type ProcessId } from '../../../contracts/storage/ids.ts';
 import { heartbeatCodec, leaseCodec, nodeKeys } from '../../catalog/records/lease.ts';
 import { isUncheckedError } from '../../kv/checksum.ts';
 import { Endpoint } from '../../kv/etcd/endpoint.ts';

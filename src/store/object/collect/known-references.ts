@@ -11,8 +11,8 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { shareNextCall } from '../../../base/async/shared-call.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { removeCursor } from '../../catalog/cursors.ts';
 import { repairCodec, repairKey } from '../../catalog/records/repair-entry.ts';

@@ -16,12 +16,12 @@
  */
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
-import type { BlockName } from '../../../base/block-name.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
-import type { BucketId } from '../../../base/ids.ts';
+import type { BlockName } from '../../../contracts/storage/block-name.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
 import { keyPrefixes } from '../../catalog/codec/keys.ts';
 import { openCursor, removeCursor } from '../../catalog/cursors.ts';

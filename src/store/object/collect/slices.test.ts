@@ -6,14 +6,14 @@ import { type MemoryStorage, startMemoryStorage } from '../../../../test/support
 import { listBlocks, noHeaders } from '../../../../test/support/replicated-blocks.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { compareBlocks } from '../../../base/block-address.ts';
-import { partitionOf } from '../../../base/block-name.ts';
 import { equalBytes, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
 import { JobRunner } from '../../../base/jobs/runner.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { seededRandom } from '../../../base/random.ts';
+import { compareBlocks } from '../../../contracts/storage/block-address.ts';
+import { partitionOf } from '../../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { AbandonedCursors, openCursor, trimChanges } from '../../catalog/cursors.ts';
 import { allCursors, cursorCodec, cursorKey } from '../../catalog/records/cursor.ts';
 import { allKept } from '../../catalog/records/kept.ts';

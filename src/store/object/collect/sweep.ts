@@ -17,7 +17,7 @@ import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { successor } from '../../../base/bytes.ts';
 import { type Clock, isMisdated } from '../../../base/clock.ts';
 import { type CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { trashKey } from '../../catalog/records/trash.ts';
 import type { KeyRange } from '../../catalog/stored.ts';
 import {

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
-import type { ByteSink } from '../../../base/byte-source.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
+import type { ByteSink } from '../../../base/streams/byte-source.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { BodyFiller } from '../fill/body-filler.ts';
 import { BlockReservations } from './block-reservations.ts';

@@ -6,11 +6,11 @@
  * blocks. The next block starts at its usual offset, so deduplication works again from that point on.
  */
 
-import { blockPageOffset } from '../../../base/aligned-memory.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { acquireMemory, type BodyPermit } from '../../../base/async/transfer-permits.ts';
-import type { ClassId } from '../../../base/block-address.ts';
-import { type BlockMemory, give } from '../../../base/block-memory.ts';
+import { blockPageOffset } from '../../../base/memory/aligned-memory.ts';
+import { type BlockMemory, give } from '../../../base/memory/block-memory.ts';
+import type { ClassId } from '../../../contracts/storage/block-address.ts';
 import type { ObjectContext } from '../context.ts';
 import { minSharedBytes, spaceBytes } from '../fill/block-space.ts';
 import type { Filled, Filler, FillListener } from '../fill/contract.ts';

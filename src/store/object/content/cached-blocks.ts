@@ -3,10 +3,10 @@
  * bytes came from each source.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { BlockName } from '../../../base/block-name.ts';
-import type { ByteRange } from '../../../base/byte-range.ts';
 import { copyOf } from '../../../base/bytes.ts';
 import { throwIfBug } from '../../../base/errors.ts';
+import type { BlockName } from '../../../contracts/storage/block-name.ts';
+import type { ByteRange } from '../../../contracts/storage/byte-range.ts';
 import { type CacheTier, type PartOptions, wholeParts } from '../../cache/cache-tier.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
 import { ReplicatedBlocks, type ReplicatedBlocksOptions } from '../../replica/replicated-blocks.ts';

@@ -4,9 +4,9 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { acquireMemory } from '../../../base/async/transfer-permits.ts';
-import { give } from '../../../base/block-memory.ts';
-import { hasName } from '../../../base/block-name.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { give } from '../../../base/memory/block-memory.ts';
+import { hasName } from '../../../contracts/storage/block-name.ts';
 import { enqueueRepairs } from '../../catalog/repair-queue.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
 import type { ObjectContext } from '../context.ts';

@@ -5,6 +5,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Steps } from '../../../base/async/steps.ts';
 import { equalBytes } from '../../../base/bytes.ts';
+import { CopysetError } from '../../../base/errors.ts';
 import {
   type ChecksumKind,
   type ChecksumValue,
@@ -13,8 +14,7 @@ import {
   isCombinable,
   type ObjectChecksum,
   startChecksum,
-} from '../../../base/checksum.ts';
-import { CopysetError } from '../../../base/errors.ts';
+} from '../../../contracts/s3/checksum.ts';
 import type { PartRecord } from '../../catalog/records/part.ts';
 import type { UploadRecord } from '../../catalog/records/upload.ts';
 import type { ObjectContext } from '../context.ts';

@@ -3,8 +3,8 @@
  * The id comes from the blocks and not from `hub-hash`, because equal files take space twice if they were encrypted
  * separately, or cut differently. A copy inherits it, because the blocks of a version may be replaced later.
  */
-import { startHash } from '../../../base/hash.ts';
-import { isInRepository } from '../../../clients/hub/format/layout.ts';
+import { startHash } from '../../../base/hash/hash.ts';
+import { isInRepository } from '../../../contracts/hub/layout.ts';
 import type { NewVersion } from '../../catalog/versions.ts';
 import { declaredHash } from './declared-hash.ts';
 

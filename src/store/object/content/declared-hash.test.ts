@@ -2,8 +2,8 @@ import { hash, randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
-import { runForTeam } from '../../../base/async/current-team.ts';
 import { afterTurn, type Clock, systemClock } from '../../../base/clock.ts';
+import { runForTeam } from '../../../base/teams/current-team.ts';
 import { MiB } from '../../../base/units.ts';
 import { createObjectStore } from '../object-store.ts';
 

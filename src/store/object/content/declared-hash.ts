@@ -6,9 +6,9 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { startHash } from '../../../base/hash.ts';
-import type { Piece } from '../../../base/piece.ts';
-import { hashMetadata } from '../../../clients/hub/format/layout.ts';
+import { startHash } from '../../../base/hash/hash.ts';
+import { hashMetadata } from '../../../contracts/hub/layout.ts';
+import type { Piece } from '../../replica/piece.ts';
 import type { ObjectContext } from '../context.ts';
 import { piecesOf, type Readable } from '../encryption/read-plain.ts';
 import { buffersOf } from '../send/read-pieces.ts';

@@ -1,6 +1,6 @@
 /** The ETags that are not the MD5 of a body. */
 import { hex, utf8 } from '../../../base/bytes.ts';
-import { sha256, startHash } from '../../../base/hash.ts';
+import { sha256, startHash } from '../../../base/hash/hash.ts';
 
 /**
  * Returns the ETag of a multipart object. If all parts have an MD5, the ETag is the MD5 of those MD5s, as in AWS.

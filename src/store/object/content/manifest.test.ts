@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { type BlockName, nameBlock } from '../../../base/block-name.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { afterTurn } from '../../../base/clock.ts';
+import { type BlockName, nameBlock } from '../../../contracts/storage/block-name.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
 import {
   decodeNode,

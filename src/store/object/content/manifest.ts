@@ -19,10 +19,10 @@
 import { present } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { Steps } from '../../../base/async/steps.ts';
-import { type BlockName, blockNameBytes } from '../../../base/block-name.ts';
 import { asBuffer } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { type BlockName, blockNameBytes } from '../../../contracts/storage/block-name.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
 import type { Content } from '../../catalog/records/version.ts';
 import type { BlockLocation, BlockStore } from '../../replica/block-store.ts';

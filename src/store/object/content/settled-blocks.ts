@@ -2,8 +2,8 @@
  * Sums up where the earlier blocks of a long write were stored, so that its memory does not grow with the object. The
  * layout moves whole partitions, so one block can stand for all others of its partition.
  */
-import { partitionOf } from '../../../base/block-name.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { partitionOf } from '../../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { BlockPlace, BlockStore } from '../../replica/block-store.ts';
 
 type Partition = {

@@ -2,11 +2,11 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
-import type { PooledBuffer } from '../../../base/byte-source.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
+import type { PooledBuffer } from '../../../base/streams/byte-source.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { MemoryVolume } from '../../volume/memory/memory-volume.ts';
 import type { Body } from '../store.ts';
 

@@ -6,9 +6,9 @@
 import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { WaitReason } from '../../../base/async/transfer-permits.ts';
-import type { ClassId } from '../../../base/block-address.ts';
 import { encryptedBytes } from '../../../base/encryption/chunks.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import type { ClassId } from '../../../contracts/storage/block-address.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
 import type { SizeLimit } from '../../catalog/quotas.ts';
 import type { Content } from '../../catalog/records/version.ts';

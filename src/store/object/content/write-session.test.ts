@@ -7,8 +7,8 @@ import { copysetNow, listBlocks, noHeaders, putBlock, volumeOf } from '../../../
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { FaultSchedule } from '../../../base/fault-schedule.ts';
-import type { ProcessId, VolumeId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
+import type { ProcessId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { lockCatalog } from '../../catalog/catalog-lock.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
 import { allTrash, trashCodec } from '../../catalog/records/trash.ts';

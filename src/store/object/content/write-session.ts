@@ -13,11 +13,11 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { TeamSemaphore } from '../../../base/async/team-semaphore.ts';
-import { type BlockName, partitionOf } from '../../../base/block-name.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { TeamSemaphore } from '../../../base/teams/team-semaphore.ts';
 import { KiB, MiB } from '../../../base/units.ts';
+import { type BlockName, partitionOf } from '../../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
 import type { Content } from '../../catalog/records/version.ts';
 import { enqueueRepairs, type RepairEntry } from '../../catalog/repair-queue.ts';

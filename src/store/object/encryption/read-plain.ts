@@ -7,8 +7,8 @@
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { chunkBytes, encryptedBytes, storedChunkBytes } from '../../../base/encryption/chunks.ts';
-import { type CipherSection, lengthOf, type Outcome, type Piece } from '../../../base/piece.ts';
 import type { Content, VersionRecord } from '../../catalog/records/version.ts';
+import { type CipherSection, lengthOf, type Outcome, type Piece } from '../../replica/piece.ts';
 import { readContent, type Window } from '../content/read-content.ts';
 import type { ObjectContext } from '../context.ts';
 import { type LendOptions, lendPieces } from '../send/lend-pieces.ts';

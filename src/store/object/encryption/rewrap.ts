@@ -13,10 +13,10 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { keyNameOf } from '../../../base/encryption/key-source.ts';
 import { currentKey } from '../../../base/encryption/master-keys.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
 import { beginReads } from '../../catalog/confirm-reads.ts';
 import { planRewrite } from '../../catalog/plan-versions.ts';
 import type { EncryptionRecord } from '../../catalog/records/encryption.ts';

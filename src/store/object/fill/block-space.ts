@@ -2,11 +2,12 @@
  * The layout of a block's memory. In a coded class, the parity follows the bytes that were filled, wherever they end.
  * So a block that is cut short needs only the beginning of its memory.
  */
-import type { ClassId } from '../../../base/block-address.ts';
+
 import { alignUp } from '../../../base/bytes.ts';
-import { isCodedClass } from '../../../base/erasure-code.ts';
-import { pageBytes } from '../../../base/libc.ts';
+import { pageBytes } from '../../../base/os/libc.ts';
 import { KiB } from '../../../base/units.ts';
+import type { ClassId } from '../../../contracts/storage/block-address.ts';
+import { isCodedClass } from '../../../contracts/storage/erasure-code.ts';
 import { parityMemoryBytes } from '../../replica/coded/parity.ts';
 
 /** Sending a smaller block in a message is cheaper than sharing its memory. */

@@ -7,10 +7,10 @@
  */
 import { present } from '../../../base/assert.ts';
 import { hex, utf8 } from '../../../base/bytes.ts';
-import { combineChecksums, startChecksum } from '../../../base/checksum.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { BodyHasher, sha256 } from '../../../base/hash.ts';
-import type { Hasher } from '../../../base/hasher.ts';
+import { BodyHasher, sha256 } from '../../../base/hash/hash.ts';
+import type { Hasher } from '../../../base/hash/hasher.ts';
+import { combineChecksums, startChecksum } from '../../../contracts/s3/checksum.ts';
 import { chunkBytes } from '../../volume/stored-form.ts';
 import { opaqueEtag } from '../content/etags.ts';
 import type { Body } from '../store.ts';

@@ -5,12 +5,12 @@
 import { assert, present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { Steps } from '../../../base/async/steps.ts';
-import { type ByteSink, type ByteSource, byteSourceOf } from '../../../base/byte-source.ts';
 import { alignUp } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { ChunkEncryptor } from '../../../base/encryption/chunks.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
+import { type ByteSink, type ByteSource, byteSourceOf } from '../../../base/streams/byte-source.ts';
 import { computeParity } from '../../replica/coded/parity.ts';
 import type { Body } from '../store.ts';
 import { HeaderWatcher } from '../tensors/header-watcher.ts';

@@ -4,10 +4,10 @@
  * Rules, spaces and results can all be sent in messages. See docs/design/data-path.md.
  */
 
-import type { ClassId } from '../../../base/block-address.ts';
-import type { BlockName } from '../../../base/block-name.ts';
-import type { ObjectChecksum } from '../../../base/checksum.ts';
 import type { ChunkStream } from '../../../base/encryption/chunks.ts';
+import type { ObjectChecksum } from '../../../contracts/s3/checksum.ts';
+import type { ClassId } from '../../../contracts/storage/block-address.ts';
+import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import type { Sections } from '../tensors/boundaries.ts';
 import type { BlockSpace } from './block-space.ts';
 

@@ -1,8 +1,9 @@
 /** A block that is being filled. Its memory may have another tenant's bytes, so nothing reads beyond `filledBytes`. */
-import { nameBlock, nameOfDigest } from '../../../base/block-name.ts';
+
 import { copyInto } from '../../../base/bytes.ts';
-import { blake3 } from '../../../base/hash.ts';
-import type { Hasher } from '../../../base/hasher.ts';
+import { blake3 } from '../../../base/hash/hash.ts';
+import type { Hasher } from '../../../base/hash/hasher.ts';
+import { nameBlock, nameOfDigest } from '../../../contracts/storage/block-name.ts';
 import { checksumTable, chunkBytes, tableBytesOf } from '../../volume/stored-form.ts';
 import type { BlockSpace } from './block-space.ts';
 import type { FilledBlock } from './contract.ts';

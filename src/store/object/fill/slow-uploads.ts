@@ -6,8 +6,8 @@
  * between any two of them the thread has read from its connections.
  */
 import type { Clock } from '../../../base/clock.ts';
-import { memoize } from '../../../base/memoize.ts';
-import { perThread } from '../../../base/per-thread.ts';
+import { memoize } from '../../../base/collections/memoize.ts';
+import { perThread } from '../../../base/collections/per-thread.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 
 const slow = { bytes: MiB, checks: 32, checkEveryMs: 15 };

@@ -6,8 +6,8 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { BucketId } from '../../../base/ids.ts';
 import { becauseOf } from '../../../base/obstacles.ts';
+import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { idKey, keyPrefixes, type RecordKind, rangeOf } from '../../catalog/codec/keys.ts';
 import { bucketCodec, tracksUsage } from '../../catalog/records/bucket.ts';
 import { allFinishedUploads, finishedUploadCodec } from '../../catalog/records/finished-upload.ts';

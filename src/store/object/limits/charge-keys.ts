@@ -1,6 +1,6 @@
 /** A request that lists or deletes many keys costs more than others, so it counts as several requests. */
 import { isCopysetError } from '../../../base/errors.ts';
-import type { Membership } from '../../../base/team.ts';
+import type { Membership } from '../../../base/teams/team.ts';
 import type { Wrapper } from '../../../base/wrapper.ts';
 import type { ObjectStore } from '../store.ts';
 

@@ -5,7 +5,7 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Taken } from '../../../base/async/token-bucket.ts';
-import type { Membership } from '../../../base/team.ts';
+import type { Membership } from '../../../base/teams/team.ts';
 
 export type ByteRate = 'readBytes' | 'writeBytes';
 

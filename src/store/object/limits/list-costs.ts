@@ -3,7 +3,7 @@
  * of them a team runs, and charges them to its limit on writes. See docs/design/writes.md.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { TeamSemaphore } from '../../../base/async/team-semaphore.ts';
+import { TeamSemaphore } from '../../../base/teams/team-semaphore.ts';
 import { KiB } from '../../../base/units.ts';
 import type { WritePace } from './contract.ts';
 

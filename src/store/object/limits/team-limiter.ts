@@ -1,8 +1,8 @@
 /** Keeps the token buckets of all teams that have limits. A node has one limiter, in its main thread. */
 import { TokenBucket } from '../../../base/async/token-bucket.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
-import type { Membership, TeamLimits } from '../../../base/team.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
+import type { Membership, TeamLimits } from '../../../base/teams/team.ts';
 import type { ByteRate, LimitCalls, WritePace } from './contract.ts';
 import { UploadPermits } from './upload-permits.ts';
 

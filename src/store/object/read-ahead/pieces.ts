@@ -5,11 +5,11 @@
  * cache, where a scan would evict frequently used data. When the limit is reached, the oldest pieces are dropped.
  */
 
-import { give } from '../../../base/block-memory.ts';
-import type { BlockName } from '../../../base/block-name.ts';
-import type { ByteRange } from '../../../base/byte-range.ts';
 import { copyInto } from '../../../base/bytes.ts';
+import { give } from '../../../base/memory/block-memory.ts';
 import type { Counter } from '../../../base/observe/metrics/metrics.ts';
+import type { BlockName } from '../../../contracts/storage/block-name.ts';
+import type { ByteRange } from '../../../contracts/storage/byte-range.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
 
 export const pieceBytes = 1024 * 1024;

@@ -8,10 +8,10 @@
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import type { BodyMemory } from '../../../base/async/memory-budget.ts';
 import { InFlight } from '../../../base/async/promises.ts';
-import { give } from '../../../base/block-memory.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
 import { asBuffer } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
+import { give } from '../../../base/memory/block-memory.ts';
 import type { Counter, Metrics } from '../../../base/observe/metrics/metrics.ts';
 import { MiB } from '../../../base/units.ts';
 import type { MemoryCache } from '../../cache/memory-cache.ts';

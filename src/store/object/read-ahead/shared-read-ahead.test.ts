@@ -5,9 +5,9 @@ import { expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
 import { newFileVolume, sentParts } from '../../../../test/support/file-volumes.ts';
 import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
-import { BlockMemory } from '../../../base/block-memory.ts';
-import { libc } from '../../../base/libc.ts';
+import { BlockMemory } from '../../../base/memory/block-memory.ts';
 import { MetricRegistry } from '../../../base/observe/metrics/registry.ts';
+import { libc } from '../../../base/os/libc.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
 

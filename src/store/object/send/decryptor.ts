@@ -1,9 +1,9 @@
 /** Decrypts the slices of one download. Encrypted chunks straddle both slices and blocks. */
 import { present } from '../../../base/assert.ts';
-import { freeIfWhole } from '../../../base/block-memory.ts';
-import type { PooledBuffer } from '../../../base/byte-source.ts';
 import { chunkBytes, decryptChunk, encryptedBytes } from '../../../base/encryption/chunks.ts';
-import type { CipherSection } from '../../../base/piece.ts';
+import { freeIfWhole } from '../../../base/memory/block-memory.ts';
+import type { PooledBuffer } from '../../../base/streams/byte-source.ts';
+import type { CipherSection } from '../../replica/piece.ts';
 import { takeScratch } from './scratch.ts';
 
 export class Decryptor {

@@ -7,12 +7,12 @@ import { newFileVolume, sentParts } from '../../../../test/support/file-volumes.
 import { forgetPage, forgetPages } from '../../../../test/support/forget-pages.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { readsAtOnce } from '../../../../test/support/reads-at-once.ts';
-import { BlockMemory } from '../../../base/block-memory.ts';
-import type { PooledBuffer } from '../../../base/byte-source.ts';
-import type { VolumeId } from '../../../base/ids.ts';
-import type { FilePiece } from '../../../base/piece.ts';
+import { BlockMemory } from '../../../base/memory/block-memory.ts';
 import { seededRandom } from '../../../base/random.ts';
+import type { PooledBuffer } from '../../../base/streams/byte-source.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { scanRepairQueue } from '../../catalog/repair-queue.ts';
+import type { FilePiece } from '../../replica/piece.ts';
 import { maxSliceBytes, minSliceBytes } from '../content/block-sizes.ts';
 
 const blockBytes = 8 * maxSliceBytes;

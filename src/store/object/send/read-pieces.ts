@@ -5,10 +5,11 @@
 import { assert, present } from '../../../base/assert.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';
 import { Steps } from '../../../base/async/steps.ts';
-import type { PooledBuffer } from '../../../base/byte-source.ts';
 import { copyInto } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
-import type { FileSpan } from '../../../base/libc.ts';
+import type { FileSpan } from '../../../base/os/libc.ts';
+import type { PooledBuffer } from '../../../base/streams/byte-source.ts';
+import { readFragments } from '../../replica/coded/join-fragments.ts';
 import {
   type Description,
   type Fault,
@@ -18,8 +19,7 @@ import {
   type Outcome,
   type Piece,
   readVerified,
-} from '../../../base/piece.ts';
-import { readFragments } from '../../replica/coded/join-fragments.ts';
+} from '../../replica/piece.ts';
 import { maxSliceBytes } from '../content/block-sizes.ts';
 import type { ObjectBody } from '../store.ts';
 import { Decryptor } from './decryptor.ts';

@@ -2,11 +2,12 @@
  * The small buffers through which a thread sends. A socket never gets any other reusable memory, so a write that
  * outlasts its request cannot keep a block in use. Such a buffer is simply not released, and is garbage afterwards.
  */
-import { freeMemory, poison } from '../../../base/block-memory.ts';
-import type { PooledBuffer } from '../../../base/byte-source.ts';
+
 import { alignUp } from '../../../base/bytes.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
-import { perThread } from '../../../base/per-thread.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
+import { perThread } from '../../../base/collections/per-thread.ts';
+import { freeMemory, poison } from '../../../base/memory/block-memory.ts';
+import type { PooledBuffer } from '../../../base/streams/byte-source.ts';
 import { KiB } from '../../../base/units.ts';
 
 const stepBytes = 64 * KiB;

@@ -9,10 +9,10 @@
  */
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
-import { give } from '../../../base/block-memory.ts';
 import { hex, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
-import { crc32, sha256 } from '../../../base/hash.ts';
+import { crc32, sha256 } from '../../../base/hash/hash.ts';
+import { give } from '../../../base/memory/block-memory.ts';
 import type { ClassLayout } from '../../layout/layout.ts';
 import type { ReadContext } from '../cached-copies.ts';
 import type { StoredAt } from '../core/listed-block.ts';

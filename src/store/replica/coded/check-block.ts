@@ -11,7 +11,7 @@ import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { allDone } from '../../../base/async/promises.ts';
 import { totalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { SealedBlock } from '../../volume/stored-form.ts';
 import type { PutOptions } from '../../volume/volume.ts';
 import type { ReadContext } from '../cached-copies.ts';

@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
-import { nameBlock } from '../../../base/block-name.ts';
 import { hex } from '../../../base/bytes.ts';
-import { codedClassId, parseCode } from '../../../base/erasure-code.ts';
-import { sha256 } from '../../../base/hash.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { sha256 } from '../../../base/hash/hash.ts';
 import { KiB, MiB } from '../../../base/units.ts';
+import { nameBlock } from '../../../contracts/storage/block-name.ts';
+import { codedClassId, parseCode } from '../../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { findDamage, sealNamed, toStoredForm } from '../../volume/stored-form.ts';
 import { decodeBlock, isRight, subsets } from './codec.ts';
 import { parityBytes } from './fragments.ts';

@@ -1,8 +1,8 @@
 /** Turns a block into its k+m fragments, and any k of them back into the block. Nothing here does I/O. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { type BlockName, hasName } from '../../../base/block-name.ts';
 import { equalBytes, equalsPieces, totalBytes } from '../../../base/bytes.ts';
-import { type ErasureCode, fragmentCount } from '../../../base/erasure-code.ts';
+import { type BlockName, hasName } from '../../../contracts/storage/block-name.ts';
+import { type ErasureCode, fragmentCount } from '../../../contracts/storage/erasure-code.ts';
 import type { SealedBlock } from '../../volume/stored-form.ts';
 import { type CodedBlock, fragmentBytes, indexesBetween } from './fragments.ts';
 import { bytesPerTurn, computeFragments, inTurns, letOthersRun } from './kernel.ts';

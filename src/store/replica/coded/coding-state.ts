@@ -1,8 +1,8 @@
 /** The memory, limits and counters that all coded reads and writes of one process share. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { type Permit, Semaphore } from '../../../base/async/semaphore.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
+import type { BlockMemory } from '../../../base/memory/block-memory.ts';
 import { MiB } from '../../../base/units.ts';
 
 const poolBytes = 64 * MiB;

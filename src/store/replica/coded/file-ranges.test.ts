@@ -6,10 +6,10 @@ import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
 import { startCodedStorage } from '../../../../test/support/coded-blocks.ts';
 import { newFileVolume, sentParts } from '../../../../test/support/file-volumes.ts';
 import { noHeaders } from '../../../../test/support/replicated-blocks.ts';
-import { BlockMemory } from '../../../base/block-memory.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { libc } from '../../../base/libc.ts';
+import { BlockMemory } from '../../../base/memory/block-memory.ts';
+import { libc } from '../../../base/os/libc.ts';
 import { MiB } from '../../../base/units.ts';
 
 test.runIf(libc !== undefined)('a healthy download is one file range for each data fragment', async () => {

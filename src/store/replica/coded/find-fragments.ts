@@ -1,9 +1,9 @@
 /** Finds the fragments of a block without the layout. A volume that returns after a move can have any of them. */
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
-import { partitionOf } from '../../../base/block-name.ts';
-import { fragmentCount } from '../../../base/erasure-code.ts';
 import { throwIfBug } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { partitionOf } from '../../../contracts/storage/block-name.ts';
+import { fragmentCount } from '../../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { decodeHeader, storedHeaderBytes } from '../../volume/stored-form.ts';
 import type { Volume } from '../../volume/volume.ts';
 import type { ReadContext } from '../cached-copies.ts';

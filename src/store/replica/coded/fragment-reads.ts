@@ -2,11 +2,11 @@
 
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, LinkedAbort, throwIfAborted } from '../../../base/async/abort.ts';
-import { give } from '../../../base/block-memory.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
-import type { Stored } from '../../../base/piece.ts';
+import { give } from '../../../base/memory/block-memory.ts';
 import { type CopyRange, describeCopy, type ReadContext } from '../cached-copies.ts';
 import type { WantedSlot } from '../core/wanted.ts';
+import type { Stored } from '../piece.ts';
 import { armHedge, leftInPageCache, type ReadRequest, readCopies } from '../read-copies.ts';
 import { isReady } from './slot-health.ts';
 

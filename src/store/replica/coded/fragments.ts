@@ -5,11 +5,11 @@
  * all data fragments, so that decoded bytes can be checked against checksums of the original bytes.
  */
 import { assert } from '../../../base/assert.ts';
-import type { BlockAddress, ClassId } from '../../../base/block-address.ts';
-import type { ByteRange } from '../../../base/byte-range.ts';
 import { alignUp } from '../../../base/bytes.ts';
-import { codeOfClass, type ErasureCode } from '../../../base/erasure-code.ts';
 import { KiB, MiB } from '../../../base/units.ts';
+import type { BlockAddress, ClassId } from '../../../contracts/storage/block-address.ts';
+import type { ByteRange } from '../../../contracts/storage/byte-range.ts';
+import { codeOfClass, type ErasureCode } from '../../../contracts/storage/erasure-code.ts';
 import { tableBytesOf } from '../../volume/stored-form.ts';
 
 export type CodedBlock = Pick<BlockAddress, 'name' | 'classId'>;

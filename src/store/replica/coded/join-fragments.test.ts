@@ -13,11 +13,11 @@ import {
 import { newFileVolume } from '../../../../test/support/file-volumes.ts';
 import { noHeaders } from '../../../../test/support/replicated-blocks.ts';
 import { present } from '../../../base/assert.ts';
-import { BlockMemory, give } from '../../../base/block-memory.ts';
+import { computeAtOnce } from '../../../base/async/computation.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { computeAtOnce } from '../../../base/computation.ts';
-import { libc } from '../../../base/libc.ts';
+import { BlockMemory, give } from '../../../base/memory/block-memory.ts';
+import { libc } from '../../../base/os/libc.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { findRepair } from '../../catalog/repair-queue.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';

@@ -5,19 +5,13 @@
  * so the sources in files need none of their own. After a fault, the caller reads the range again into memory, which
  * finds the fragment that is to blame.
  */
+
+import { type Computation, computeAtOnce } from '../../../base/async/computation.ts';
 import { alignUp, copyInto } from '../../../base/bytes.ts';
-import { type Computation, computeAtOnce } from '../../../base/computation.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
-import {
-  type Fault,
-  type InFragments,
-  type MissingPart,
-  readResident,
-  readVerified,
-  type Stored,
-} from '../../../base/piece.ts';
 import { chunkBytes, chunksMatch, tableBytesOf } from '../../volume/stored-form.ts';
+import { type Fault, type InFragments, type MissingPart, readResident, readVerified, type Stored } from '../piece.ts';
 import { computeFragments } from './kernel.ts';
 
 const stepBytes = 4 * chunkBytes;

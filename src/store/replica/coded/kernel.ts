@@ -4,12 +4,12 @@
  */
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import type { Computation } from '../../../base/async/computation.ts';
 import { copyInto, hex, slicePieces, utf8 } from '../../../base/bytes.ts';
 import { afterTurn } from '../../../base/clock.ts';
-import type { Computation } from '../../../base/computation.ts';
-import { memoize } from '../../../base/memoize.ts';
+import { memoize } from '../../../base/collections/memoize.ts';
+import { loadWasmKernel, type WasmKernel } from '../../../base/hash/wasm.ts';
 import { KiB, MiB } from '../../../base/units.ts';
-import { loadWasmKernel, type WasmKernel } from '../../../base/wasm.ts';
 import { type Row, rowsFor, times } from './matrix.ts';
 
 /** The assembled kernel.wat. */

@@ -3,7 +3,7 @@
  * depends on both, so they must never change.
  */
 import { assert } from '../../../base/assert.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 
 /** The coefficient of each input in one output. */
 export type Row = readonly number[];

@@ -3,12 +3,12 @@
  * turns its result into the k+m fragments without reading the block or its parity.
  */
 import { assert } from '../../../base/assert.ts';
-import type { ClassId } from '../../../base/block-address.ts';
+import type { Computation } from '../../../base/async/computation.ts';
 import { alignUp, concatBytes, equalsPieces, slicePieces, totalBytes } from '../../../base/bytes.ts';
-import type { Computation } from '../../../base/computation.ts';
-import { codeOfClass, type ErasureCode, fragmentCount } from '../../../base/erasure-code.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { pageBytes } from '../../../base/libc.ts';
+import { pageBytes } from '../../../base/os/libc.ts';
+import type { ClassId } from '../../../contracts/storage/block-address.ts';
+import { codeOfClass, type ErasureCode, fragmentCount } from '../../../contracts/storage/erasure-code.ts';
 import { checksumTable, chunkBytes, type SealedBlock, sealAt, tableBytesOf } from '../../volume/stored-form.ts';
 import {
   type CodedBlock,

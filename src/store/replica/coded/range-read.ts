@@ -9,17 +9,17 @@
  */
 import { assert } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { computeAtOnce } from '../../../base/async/computation.ts';
 import type { Permit } from '../../../base/async/semaphore.ts';
-import { give } from '../../../base/block-memory.ts';
-import type { ByteRange } from '../../../base/byte-range.ts';
 import { alignUp, emptyBytes, totalBytes } from '../../../base/bytes.ts';
-import { computeAtOnce } from '../../../base/computation.ts';
-import { type ErasureCode, fragmentCount } from '../../../base/erasure-code.ts';
-import { type FragmentsPiece, type InFragments, lengthOf, type MissingPart, type Stored } from '../../../base/piece.ts';
+import { give } from '../../../base/memory/block-memory.ts';
+import type { ByteRange } from '../../../contracts/storage/byte-range.ts';
+import { type ErasureCode, fragmentCount } from '../../../contracts/storage/erasure-code.ts';
 import { chunkBytes, tableBytesOf } from '../../volume/stored-form.ts';
 import type { ReadContext } from '../cached-copies.ts';
 import { maxPatienceMs } from '../core/busy-links.ts';
 import type { WantedSlot } from '../core/wanted.ts';
+import { type FragmentsPiece, type InFragments, lengthOf, type MissingPart, type Stored } from '../piece.ts';
 import { type FragmentRead, FragmentReads } from './fragment-reads.ts';
 import {
   type FragmentRange,

@@ -10,8 +10,8 @@ import {
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
 import { raceAbort } from '../../../base/async/abort.ts';
-import { BlockMemory, give } from '../../../base/block-memory.ts';
 import { equalBytes } from '../../../base/bytes.ts';
+import { BlockMemory, give } from '../../../base/memory/block-memory.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { findRepair } from '../../catalog/repair-queue.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';

@@ -4,19 +4,19 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { allDone } from '../../../base/async/promises.ts';
-import { give, giveAtEnd } from '../../../base/block-memory.ts';
-import { hasName } from '../../../base/block-name.ts';
-import type { ByteRange } from '../../../base/byte-range.ts';
 import { copyOf, slicePieces, totalBytes } from '../../../base/bytes.ts';
-import { type ErasureCode, fragmentCount, spaceFactor } from '../../../base/erasure-code.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
-import type { FragmentsPiece } from '../../../base/piece.ts';
+import { give, giveAtEnd } from '../../../base/memory/block-memory.ts';
+import { hasName } from '../../../contracts/storage/block-name.ts';
+import type { ByteRange } from '../../../contracts/storage/byte-range.ts';
+import { type ErasureCode, fragmentCount, spaceFactor } from '../../../contracts/storage/erasure-code.ts';
 import type { ClassLayout } from '../../layout/layout.ts';
 import { decodeHeader, payloadOf } from '../../volume/stored-form.ts';
 import type { BlockLocation } from '../block-store.ts';
 import type { ReadContext } from '../cached-copies.ts';
 import { wanted } from '../core/wanted.ts';
 import type { Layouts } from '../layouts.ts';
+import type { FragmentsPiece } from '../piece.ts';
 import { rebuildFragments } from './check-block.ts';
 import type { Fragment } from './codec.ts';
 import { FragmentReads } from './fragment-reads.ts';

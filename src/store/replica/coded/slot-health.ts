@@ -1,7 +1,7 @@
 /** Predicts whether a slot will give its fragment. The answers affect only the speed of a read, never its result. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { BlockAddress } from '../../../base/block-address.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { BlockAddress } from '../../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { readSealed } from '../../volume/read-block.ts';
 import type { Volume } from '../../volume/volume.ts';
 import type { ReadContext } from '../cached-copies.ts';

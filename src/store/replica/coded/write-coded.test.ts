@@ -7,11 +7,11 @@ import {
 } from '../../../../test/support/coded-blocks.ts';
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
-import { BlockMemory } from '../../../base/block-memory.ts';
-import { parseCode } from '../../../base/erasure-code.ts';
 import { CopysetError, type ErrorCode } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { BlockMemory } from '../../../base/memory/block-memory.ts';
 import { MiB } from '../../../base/units.ts';
+import { parseCode } from '../../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { comparingDuplicates } from '../../volume/compare-duplicates.ts';
 import { sealAt } from '../../volume/stored-form.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';

@@ -1,8 +1,9 @@
 /** Encodes a block and sends all its fragments at once. core/write-set.ts decides when the block is durable. */
-import { blockPageOffset } from '../../../base/aligned-memory.ts';
+
 import { assert } from '../../../base/assert.ts';
-import { giveAtEnd } from '../../../base/block-memory.ts';
-import { hasName } from '../../../base/block-name.ts';
+import { blockPageOffset } from '../../../base/memory/aligned-memory.ts';
+import { giveAtEnd } from '../../../base/memory/block-memory.ts';
+import { hasName } from '../../../contracts/storage/block-name.ts';
 import type { ClassLayout } from '../../layout/layout.ts';
 import type { SealedBlock } from '../../volume/stored-form.ts';
 import type { PutOptions } from '../../volume/volume.ts';

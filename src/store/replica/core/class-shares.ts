@@ -1,4 +1,4 @@
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { kindOf, type VolumeEntry } from '../../catalog/records/volume-entry.ts';
 import type { ClassLayout } from '../../layout/layout.ts';
 import { codedPlanningInput, planningInput } from '../../layout/planning-input.ts';

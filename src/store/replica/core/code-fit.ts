@@ -1,7 +1,7 @@
 /** Decides which volumes a coded class uses, and whether they can hold its code safely. */
 
-import { isUrl } from '../../../base/config/volume-location.ts';
-import { counted } from '../../../base/counted.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { counted } from '../../../base/text/counted.ts';
 import {
   codeFits,
   codeOfClass,
@@ -9,8 +9,8 @@ import {
   fragmentCount,
   printCode,
   suggestCode,
-} from '../../../base/erasure-code.ts';
-import { CopysetError } from '../../../base/errors.ts';
+} from '../../../contracts/storage/erasure-code.ts';
+import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import { kindOf, type VolumeEntry } from '../../catalog/records/volume-entry.ts';
 import { type ClassLayout, printClass } from '../../layout/layout.ts';
 

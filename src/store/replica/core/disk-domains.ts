@@ -2,8 +2,9 @@
  * Puts a node's volumes on one disk into one failure domain, without I/O. The domain takes the name that one of them
  * was given, because the names of devices can change at a reboot. See docs/design/placement.md.
  */
-import { isUrl } from '../../../base/config/volume-location.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
+import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { VolumeEntry } from '../../catalog/records/volume-entry.ts';
 import type { DomainPath } from '../../layout/layout.ts';
 

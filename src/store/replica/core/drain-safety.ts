@@ -3,7 +3,7 @@
  * caller also asks may-fail.ts about the new layouts.
  */
 
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { kindOf, type VolumeEntry } from '../../catalog/records/volume-entry.ts';
 import type { ClassLayout, LayoutVolume } from '../../layout/layout.ts';
 import { sharesOf } from './class-shares.ts';

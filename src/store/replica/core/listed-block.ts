@@ -1,6 +1,6 @@
 /** Compares what the volumes list for one block with what its slots should have. */
-import type { BlockAddress } from '../../../base/block-address.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { BlockAddress } from '../../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { slotsNeeded } from './spare.ts';
 import type { WantedSlot } from './wanted.ts';
 

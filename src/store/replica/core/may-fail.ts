@@ -2,11 +2,12 @@
  * Answers "what may fail?" for `status`, for the commands and for the automatic decisions, without I/O. `mayFail` is
  * the answer, and the other functions only ask it. See docs/design/status.md.
  */
-import type { ClassId } from '../../../base/block-address.ts';
-import { partitionCount } from '../../../base/block-name.ts';
-import { counted } from '../../../base/counted.ts';
-import type { VolumeId } from '../../../base/ids.ts';
-import { memoize } from '../../../base/memoize.ts';
+
+import { memoize } from '../../../base/collections/memoize.ts';
+import { counted } from '../../../base/text/counted.ts';
+import type { ClassId } from '../../../contracts/storage/block-address.ts';
+import { partitionCount } from '../../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import {
   type ClassLayout,
   type Copyset,

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { type ClassLayout, copysetOfPartition, type LayoutVolume } from '../../layout/layout.ts';
 import { planLayout } from '../../layout/plan-layout.ts';
 import { planMoves } from './move-plan.ts';

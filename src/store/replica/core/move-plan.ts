@@ -2,7 +2,7 @@
  * Decides, without I/O, which moving partitions a node works on and in which order. A partition belongs to the node of
  * the volume that receives it, so all nodes and disks take part in a repair, and each block crosses the network once.
  */
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { type ClassLayout, copysetOfPartition, type Slot, slotsOfPartition } from '../../layout/layout.ts';
 import { slotsNeeded } from './spare.ts';
 

@@ -5,7 +5,7 @@
  *
  * docs/design/status.md gives the reasons for the thresholds.
  */
-import { getOrCreate } from '../../../base/memoize.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { isSlow, type Speed, type Timing } from './speed.ts';
 
 export type Subject = {

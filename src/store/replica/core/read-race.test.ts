@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import type { VolumeId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import {
   type Candidate,
   onReadEvent,

@@ -3,8 +3,9 @@
  * the previous one fails or does not respond within the hedge delay. The first valid response wins. The read fails
  * only if all candidates fail.
  */
-import type { VolumeId } from '../../../base/ids.ts';
+
 import type { Random } from '../../../base/random.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { slowFactor } from './speed.ts';
 
 export type ReadRace = { readonly waiting: readonly VolumeId[]; readonly asked: ReadonlySet<VolumeId> };

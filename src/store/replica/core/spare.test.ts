@@ -1,6 +1,6 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { holdersOfSlot, type Slot } from '../../layout/layout.ts';
 import { spare } from './spare.ts';
 

@@ -1,7 +1,7 @@
 /** Counts how many disks, nodes, racks or zones may fail before a block cannot be read. */
-import type { ClassId } from '../../../base/block-address.ts';
-import { codeOfClass } from '../../../base/erasure-code.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { ClassId } from '../../../contracts/storage/block-address.ts';
+import { codeOfClass } from '../../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { Slot } from '../../layout/layout.ts';
 
 export type SpareQuestion = {

@@ -3,10 +3,10 @@
  * outliers.ts to find what stays slow. Callers pass in times of the monotonic clock.
  */
 
-import { BoundedMap } from '../../../base/bounded-map.ts';
-import type { VolumeId } from '../../../base/ids.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { KiB, MiB } from '../../../base/units.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { LatencyTracker } from './latency.ts';
 
 /** A volume is slow if it takes more than this many times as long as its peers. HDFS uses the same factor. */

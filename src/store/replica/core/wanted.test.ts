@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type BlockName, partitionCount } from '../../../base/block-name.ts';
+import { type BlockName, partitionCount } from '../../../contracts/storage/block-name.ts';
 import { volumeId } from '../../layout/cluster-arbitrary.ts';
 import { codedLayout } from '../../layout/layout.ts';
 import { settledSlots } from './spare.ts';

@@ -1,7 +1,7 @@
 /** Says which address each volume should have for a block, in replicated and in coded classes. */
-import type { BlockAddress } from '../../../base/block-address.ts';
-import { type BlockName, partitionOf } from '../../../base/block-name.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { BlockAddress } from '../../../contracts/storage/block-address.ts';
+import { type BlockName, partitionOf } from '../../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { type ClassLayout, holdersOfSlot, type Slot, slotsOfPartition } from '../../layout/layout.ts';
 
 export type WantedSlot = Slot & {

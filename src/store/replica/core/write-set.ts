@@ -8,9 +8,10 @@
  * 2. If the volumes that have not failed could never meet rule 1, it is durable when all of them have their fragment,
  *    on at least k+1 disks. A volume that is slow, busy or full has not failed, so load never weakens the rule.
  */
-import { type ErasureCode, fragmentCount } from '../../../base/erasure-code.ts';
+
 import { type CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { type ErasureCode, fragmentCount } from '../../../contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { Copyset } from '../../layout/layout.ts';
 import { settledSlots, spare } from './spare.ts';
 

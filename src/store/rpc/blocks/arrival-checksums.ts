@@ -2,7 +2,7 @@
  * The checksums that a data thread has computed while a message arrived. They belong to the very view that the caller
  * or the handler gets, so they pass through all wrappers of a volume, and no copy or later use of the memory has them.
  */
-import type { BlockName } from '../../../base/block-name.ts';
+import type { BlockName } from '../../../contracts/storage/block-name.ts';
 
 export type Arrival = { readonly checksums: readonly number[]; readonly name?: BlockName | undefined };
 type Computed = Arrival & { readonly chunksFrom: number | undefined };

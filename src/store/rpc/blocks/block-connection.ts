@@ -6,9 +6,9 @@
  *   waiting for its socket -> opening -> open -> closed -> (the thread's last report) -> all memory released
  */
 import { assert } from '../../../base/assert.ts';
-import { hold } from '../../../base/block-memory.ts';
 import { totalBytes } from '../../../base/bytes.ts';
 import { CopysetError, fromWire, toCopysetError } from '../../../base/errors.ts';
+import { hold } from '../../../base/memory/block-memory.ts';
 import { MiB } from '../../../base/units.ts';
 import { handshakeTimeoutMs, type SocketTiming } from '../framed-socket.ts';
 import { type BodySink, type Frame, maxInlineBytes, violation } from '../frames.ts';

@@ -4,12 +4,12 @@
  */
 import { connect, Socket } from 'node:net';
 import type { MessagePort } from 'node:worker_threads';
-import { nameOfDigest } from '../../../base/block-name.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { CopysetError, toWire } from '../../../base/errors.ts';
-import { Handshakes } from '../../../base/handshakes.ts';
-import { blake3, crc32 } from '../../../base/hash.ts';
-import { onTlsError } from '../../../base/tls-errors.ts';
+import { blake3, crc32 } from '../../../base/hash/hash.ts';
+import { Handshakes } from '../../../base/net/handshakes.ts';
+import { onTlsError } from '../../../base/net/tls-errors.ts';
+import { nameOfDigest } from '../../../contracts/storage/block-name.ts';
 import { FramedSocket, type SocketTiming } from '../framed-socket.ts';
 import { type BodySink, encodeFrame, type FrameHead, frameKinds, maxInlineBytes, violation } from '../frames.ts';
 import { tlsClient, tlsServer } from '../handshake.ts';

@@ -7,11 +7,11 @@
 import { resolve } from 'node:path';
 import { compareBytes, fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
+import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import { allVersions, versionCodec } from '../../catalog/records/version.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';

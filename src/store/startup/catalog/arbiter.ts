@@ -8,7 +8,7 @@ import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { type Clock, deadline, systemClock } from '../../../base/clock.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import type { BackgroundJob, JobRunner, Round } from '../../../base/jobs/runner.ts';
-import type { ArbiterStatus } from '../../../clients/admin/replication-status.ts';
+import type { ArbiterStatus } from '../../../contracts/admin/replication-status.ts';
 import { isUncheckedError } from '../../kv/checksum.ts';
 import type { Commit, CommitResult, Entry, Kv, Revision } from '../../kv/kv.ts';
 import { convertArbiter } from '../../migrations/unchecked/database.ts';

@@ -1,11 +1,11 @@
 /** Opens the database that the option `catalog` names. Without that option, the catalog is in local SQLite. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { readAuthorities } from '../../../base/authorities-file.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { readTextFile } from '../../../base/text-file.ts';
-import { socketAddress } from '../../../clients/admin/socket-address.ts';
+import { readAuthorities } from '../../../base/net/authorities-file.ts';
+import { readTextFile } from '../../../base/text/text-file.ts';
+import { socketAddress } from '../../../contracts/admin/socket-address.ts';
 import type { EtcdTls } from '../../kv/etcd/endpoint.ts';
 import type { EtcdKvOptions } from '../../kv/etcd/etcd-kv.ts';
 import type { SpaceUsage } from '../../kv/etcd/space.ts';

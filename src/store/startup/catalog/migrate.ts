@@ -16,11 +16,11 @@
 import { hostname } from 'node:os';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
-import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { type JobControl, Jobs } from '../../../base/jobs/jobs.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
+import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import { beginReads } from '../../catalog/confirm-reads.ts';
 import { copyCatalog } from '../../catalog/copy-catalog.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';

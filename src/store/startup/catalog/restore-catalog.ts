@@ -8,12 +8,12 @@
 
 import { join } from 'node:path';
 import { systemClock as clock, deadline } from '../../../base/clock.ts';
-import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { newId, type StoreId } from '../../../base/ids.ts';
 import { Jobs } from '../../../base/jobs/jobs.ts';
 import { silentLog as log } from '../../../base/observe/log.ts';
 import { systemRandom as random } from '../../../base/random.ts';
+import { newId, type StoreId } from '../../../contracts/storage/ids.ts';
+import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import { type CopyOptions, copyCatalog } from '../../catalog/copy-catalog.ts';
 import { missingMark, readNewestMark } from '../../catalog/history.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';

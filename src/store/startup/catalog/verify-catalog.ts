@@ -2,7 +2,7 @@
 import { managedCatalog } from '../../../base/config/value.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { JobControl } from '../../../base/jobs/jobs.ts';
-import { memberRemedy } from '../../../clients/admin/catalog-database.ts';
+import { memberRemedy } from '../../../contracts/admin/catalog-database.ts';
 import type { Kv } from '../../kv/kv.ts';
 import type { Verification } from '../../kv/verification.ts';
 import { socketScheme } from './catalog-url.ts';

@@ -7,7 +7,7 @@ import type { JobProgress } from '../../../base/jobs/job-progress.ts';
 import { type JobControl, Jobs } from '../../../base/jobs/jobs.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
-import { countDevNodes, devNodeDirectory, devSiteOf } from '../../../clients/admin/dev-site.ts';
+import { countDevNodes, devNodeDirectory, devSiteOf } from '../../../contracts/admin/dev-site.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { openSqliteKv } from '../../kv/sqlite/sqlite-kv.ts';

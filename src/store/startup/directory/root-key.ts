@@ -5,12 +5,12 @@
  */
 
 import { resolve } from 'node:path';
-import { isAccessKeyId, isSecretKey } from '../../../base/access-key-syntax.ts';
 import { hex } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
-import { devSiteOf, firstDevSiteOr } from '../../../clients/admin/dev-site.ts';
+import { devSiteOf, firstDevSiteOr } from '../../../contracts/admin/dev-site.ts';
+import { isAccessKeyId, isSecretKey } from '../../../contracts/s3/access-key-syntax.ts';
 import type { AccessKey } from '../../access/credentials.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';

@@ -6,8 +6,8 @@
  */
 import { readFile } from 'node:fs/promises';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { newId, type RunId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
+import { newId, type RunId } from '../../../contracts/storage/ids.ts';
 import type { Disk, DiskLock } from '../../disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 import { decodeLine, encodeLine, type Fields } from '../../volume/identity.ts';

@@ -2,10 +2,10 @@
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { SlowCalls } from '../../../base/async/slow-calls.ts';
 import { deadline } from '../../../base/clock.ts';
-import { engineCopiesOf, isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
-import { lowestFormatLevel } from '../../../base/format-level.ts';
-import type { StoreId, VolumeId } from '../../../base/ids.ts';
+import { lowestFormatLevel } from '../../../contracts/storage/format-level.ts';
+import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
+import { engineCopiesOf, isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import type { Volume } from '../../volume/volume.ts';

@@ -5,10 +5,10 @@
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { absoluteLocation } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { lowestFormatLevel, requireReleasedLevel } from '../../../base/format-level.ts';
-import type { StoreId, VolumeId } from '../../../base/ids.ts';
+import { lowestFormatLevel, requireReleasedLevel } from '../../../contracts/storage/format-level.ts';
+import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
+import { absoluteLocation } from '../../../contracts/storage/volume-location.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 import { parseCheckedJson, printCheckedJson } from './checked-json.ts';

@@ -3,7 +3,7 @@ import { constants, statfs, writeFile } from 'node:fs/promises';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { settlesWithin, systemClock } from '../../../base/clock.ts';
 import { GiB, MiB } from '../../../base/units.ts';
-import type { SystemDiskStatus } from '../../../clients/admin/system-disk.ts';
+import type { SystemDiskStatus } from '../../../contracts/admin/system-disk.ts';
 
 /** Resolves with undefined if the disk cannot be measured. */
 export type SystemDiskGauge = (options?: CallOptions) => Promise<SystemDiskStatus | undefined>;

@@ -3,7 +3,7 @@
  * The format is described in docs/formats/data-directory.md.
  */
 import { CopysetError } from '../../../base/errors.ts';
-import { lowestFormatLevel, requireReleasedLevel } from '../../../base/format-level.ts';
+import { lowestFormatLevel, requireReleasedLevel } from '../../../contracts/storage/format-level.ts';
 import type { SiteNode, SiteRecord } from '../../catalog/records/site.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';

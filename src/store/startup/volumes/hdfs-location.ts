@@ -2,8 +2,9 @@
  * Volumes in HDFS. Their URL is described in webhdfs/location.ts. The catalog records the URL, so the URL must not
  * contain secrets.
  */
-import { engineCopiesOf } from '../../../base/config/volume-location.ts';
+
 import { openHdfsLocation, parseHdfsLocation } from '../../../clients/webhdfs/location.ts';
+import { engineCopiesOf } from '../../../contracts/storage/volume-location.ts';
 import { type HdfsPlace, placeVolume } from '../../volume/hdfs/place.ts';
 import type { Located } from './engine-location.ts';
 

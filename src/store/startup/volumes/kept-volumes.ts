@@ -9,14 +9,14 @@
  * Lost segments are noticed as in any open volume: by the calls that rely on them, and by the driver's regular watch.
  */
 import { realpath } from 'node:fs/promises';
-import { addressKey, type BlockAddress } from '../../../base/block-address.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
 import { type Clock, settlesWithin, withWallClock } from '../../../base/clock.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
-import { newId, type VolumeId } from '../../../base/ids.ts';
-import { mountOf, readMounts } from '../../../base/mounts.ts';
+import { mountOf, readMounts } from '../../../base/os/mounts.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { hourMs } from '../../../base/units.ts';
+import { addressKey, type BlockAddress } from '../../../contracts/storage/block-address.ts';
+import { newId, type VolumeId } from '../../../contracts/storage/ids.ts';
 import { hasCopies } from '../../volume/has-copies.ts';
 import type { Volume } from '../../volume/volume.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';

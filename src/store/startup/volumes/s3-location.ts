@@ -4,10 +4,10 @@
  * server of the store.
  */
 
-import { configuredCapacityOf } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { GiB } from '../../../base/units.ts';
 import { checkS3Url, openS3Url, parseS3Url } from '../../../clients/s3/location.ts';
+import { configuredCapacityOf } from '../../../contracts/storage/volume-location.ts';
 import { ownerName, placeVolume, type VolumePlace } from '../../volume/s3/place.ts';
 import type { Located } from './engine-location.ts';
 

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { systemClock as clock } from '../../../base/clock.ts';
-import { newId, type VolumeId } from '../../../base/ids.ts';
 import { JobRunner } from '../../../base/jobs/runner.ts';
 import { silentLog as log } from '../../../base/observe/log.ts';
 import { systemRandom as random } from '../../../base/random.ts';
+import { newId, type VolumeId } from '../../../contracts/storage/ids.ts';
 import { acceptMissingMarks, addMark } from '../../catalog/history.ts';
 import { acceptClaims } from '../../catalog/volume-claims.ts';
 import type { Kv } from '../../kv/kv.ts';

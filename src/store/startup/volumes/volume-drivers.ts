@@ -2,13 +2,13 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { gatherWhileBusy } from '../../../base/async/gather.ts';
-import type { BlockAddress } from '../../../base/block-address.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { systemClock, withWallClock } from '../../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
-import type { RunId, StoreId, VolumeId } from '../../../base/ids.ts';
+import type { BlockMemory } from '../../../base/memory/block-memory.ts';
 import type { Random } from '../../../base/random.ts';
+import type { BlockAddress } from '../../../contracts/storage/block-address.ts';
+import type { RunId, StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { passThreadPool } from '../../disk/os/thread-shares.ts';
 import { WatchedDisk } from '../../disk/progress.ts';

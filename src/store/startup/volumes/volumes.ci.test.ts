@@ -5,9 +5,9 @@ import { expect, onTestFinished, test } from 'vitest';
 import { volumesIn } from '../../../../test/support/remote-volumes.ts';
 import { startTestS3Api, testKey } from '../../../../test/support/s3-api.ts';
 import { systemClock } from '../../../base/clock.ts';
-import type { StoreId } from '../../../base/ids.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
+import type { StoreId } from '../../../contracts/storage/ids.ts';
 import { createVolume, placesAbove } from './volumes.ts';
 
 const storeId = '00000000000000aa' as StoreId;

@@ -6,13 +6,13 @@
 import { readdir, stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { raceAbort } from '../../../base/async/abort.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
-import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { newId, type RunId, type StoreId, type VolumeId } from '../../../base/ids.ts';
+import type { BlockMemory } from '../../../base/memory/block-memory.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
+import { newId, type RunId, type StoreId, type VolumeId } from '../../../contracts/storage/ids.ts';
+import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { comparingDuplicates } from '../../volume/compare-duplicates.ts';
 import { lockPath } from '../../volume/file/paths.ts';

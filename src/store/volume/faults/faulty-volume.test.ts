@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { systemClock } from '../../../base/clock.ts';
 import { type Fault, FaultSchedule } from '../../../base/fault-schedule.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { DeleteToken } from '../delete-gate.ts';
 import { MemoryVolume } from '../memory/memory-volume.ts';
 import { readWholeBlock } from '../read-block.ts';

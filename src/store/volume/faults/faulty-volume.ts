@@ -4,9 +4,9 @@
  * Operations are named after the methods of `Volume`.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { holdDuring } from '../../../base/block-memory.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { type Fault, type Faults, withFault } from '../../../base/fault-schedule.ts';
+import { holdDuring } from '../../../base/memory/block-memory.ts';
 import { runAbortable } from '../../disk/calls.ts';
 import type { Volume } from '../volume.ts';
 

@@ -12,10 +12,10 @@
 import { CallTable } from '../../../base/async/call-table.ts';
 import type { Gather } from '../../../base/async/gather.ts';
 import { allDone } from '../../../base/async/promises.ts';
-import { addressKey, type BlockAddress } from '../../../base/block-address.ts';
 import { alignUp } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
+import { addressKey, type BlockAddress } from '../../../contracts/storage/block-address.ts';
 import type { Disk, DiskFile } from '../../disk/disk.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import { encodeSegmentHeader, type Frame, RecordList, segmentHeaderBytes, segmentSeed } from '../segment/format.ts';

@@ -1,9 +1,9 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { concatBytes, hex, utf8 } from '../../../base/bytes.ts';
-import { lowestFormatLevel } from '../../../base/format-level.ts';
-import { crc32c } from '../../../base/hash.ts';
-import type { StoreId, VolumeId } from '../../../base/ids.ts';
+import { crc32c } from '../../../base/hash/hash.ts';
+import { lowestFormatLevel } from '../../../contracts/storage/format-level.ts';
+import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { decodeIdentity, encodeIdentity, type Incarnation } from '../identity.ts';
 import {
   checkSegmentHeader,

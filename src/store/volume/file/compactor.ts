@@ -12,11 +12,11 @@
  */
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
-import { type BlockAddress, decodeAddress } from '../../../base/block-address.ts';
-import { freeIfWhole } from '../../../base/block-memory.ts';
 import { alignUp, emptyBytes, equalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
+import { freeIfWhole } from '../../../base/memory/block-memory.ts';
+import { type BlockAddress, decodeAddress } from '../../../contracts/storage/block-address.ts';
 import type { Disk, DiskFile } from '../../disk/disk.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import {

@@ -1,11 +1,11 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { allocateAlignedShared, pageOffsetOf } from '../../../base/aligned-memory.ts';
-import { BlockMemory } from '../../../base/block-memory.ts';
 import { concatBytes, totalBytes } from '../../../base/bytes.ts';
-import type { VolumeId } from '../../../base/ids.ts';
-import { libc, pageBytes } from '../../../base/libc.ts';
+import { allocateAlignedShared, pageOffsetOf } from '../../../base/memory/aligned-memory.ts';
+import { BlockMemory } from '../../../base/memory/block-memory.ts';
+import { libc, pageBytes } from '../../../base/os/libc.ts';
 import { seededRandom } from '../../../base/random.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { alignedMemory } from '../../disk/direct.ts';
 import { sealBlock } from '../stored-form.ts';
 import { encodeGroup, newJob, placeGroup } from './group.ts';

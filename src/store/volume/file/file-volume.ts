@@ -4,11 +4,11 @@
  */
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
-import { type BlockAddress, encodeAddress } from '../../../base/block-address.ts';
-import { type BlockMemory, give, holdDuring } from '../../../base/block-memory.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { type BlockMemory, give, holdDuring } from '../../../base/memory/block-memory.ts';
+import { type BlockAddress, encodeAddress } from '../../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { LimitedDisk } from '../../disk/calls.ts';
 import type { DiskFile, DiskLock, DiskSpace } from '../../disk/disk.ts';
 import { DeleteGate, type DeleteToken } from '../delete-gate.ts';

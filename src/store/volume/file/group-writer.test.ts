@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
-import { allocateAlignedShared } from '../../../base/aligned-memory.ts';
 import { concatBytes, totalBytes } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { FaultSchedule } from '../../../base/fault-schedule.ts';
-import { libc } from '../../../base/libc.ts';
+import { allocateAlignedShared } from '../../../base/memory/aligned-memory.ts';
+import { libc } from '../../../base/os/libc.ts';
 import { seededRandom } from '../../../base/random.ts';
 import type { DiskFile } from '../../disk/disk.ts';
 import { withDiskFaults } from '../../disk/faults/faulty-disk.ts';

@@ -4,10 +4,11 @@
  * bytes are copied into an aligned buffer. Several parts of a group are written at the same time. Disks without direct
  * I/O get buffered writes.
  */
-import { pageOffsetOf } from '../../../base/aligned-memory.ts';
+
 import { allDone } from '../../../base/async/promises.ts';
 import { alignUp, copyInto, totalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { pageOffsetOf } from '../../../base/memory/aligned-memory.ts';
 import { alignedMemory, canDirect } from '../../disk/direct.ts';
 import { type Disk, type DiskFile, directAlignBytes } from '../../disk/disk.ts';
 import { alignBytes } from '../segment/format.ts';

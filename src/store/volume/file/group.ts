@@ -3,11 +3,11 @@
  * together with one write and one sync, and where their frames go in the segment.
  */
 
-import { blockPageOffset, pageOffsetOf } from '../../../base/aligned-memory.ts';
-import { type BlockAddress, encodeAddress } from '../../../base/block-address.ts';
 import { alignUp, shortLivedBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { blockPageOffset, pageOffsetOf } from '../../../base/memory/aligned-memory.ts';
+import { type BlockAddress, encodeAddress } from '../../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { Disk } from '../../disk/disk.ts';
 import {
   encodeFrameHeader,

@@ -6,11 +6,11 @@
 
 import { expect } from 'vitest';
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
-import { addressKey } from '../../../base/block-address.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { FaultSchedule } from '../../../base/fault-schedule.ts';
 import { pick, type Random, seededRandom } from '../../../base/random.ts';
+import { addressKey } from '../../../contracts/storage/block-address.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { type DiskFaults, withDiskFaults } from '../../disk/faults/faulty-disk.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';

@@ -2,12 +2,12 @@
 
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Gather } from '../../../base/async/gather.ts';
-import { type BlockAddress, decodeAddress } from '../../../base/block-address.ts';
-import { BlockMemory } from '../../../base/block-memory.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { StoreId, VolumeId } from '../../../base/ids.ts';
+import { BlockMemory } from '../../../base/memory/block-memory.ts';
 import { MiB } from '../../../base/units.ts';
+import { type BlockAddress, decodeAddress } from '../../../contracts/storage/block-address.ts';
+import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { type LimitedDisk, limitDisk } from '../../disk/calls.ts';
 import type { Disk, DiskLock, DiskSpace } from '../../disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';

@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
 import { concatBytes, utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { crc32c } from '../../../base/hash.ts';
-import type { StoreId, VolumeId } from '../../../base/ids.ts';
+import { crc32c } from '../../../base/hash/hash.ts';
 import { seededRandom } from '../../../base/random.ts';
+import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { replaceFile } from '../../disk/whole-file.ts';
 import { encodeFrameHeader, frameBytesOf, segmentHeaderBytes, segmentSeed } from '../segment/format.ts';

@@ -1,10 +1,11 @@
 /** A file volume on a simulated disk, for tests that inspect the disk, make it fail, or restart it. */
-import type { BlockAddress } from '../../../base/block-address.ts';
+
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import type { CopysetError } from '../../../base/errors.ts';
 import { FaultSchedule } from '../../../base/fault-schedule.ts';
-import type { StoreId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
+import type { BlockAddress } from '../../../contracts/storage/block-address.ts';
+import type { StoreId } from '../../../contracts/storage/ids.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { withDiskFaults } from '../../disk/faults/faulty-disk.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';

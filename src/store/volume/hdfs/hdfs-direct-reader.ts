@@ -1,7 +1,7 @@
 /** Implements direct-reader.ts for a volume in HDFS. */
 
-import type { BlockMemory } from '../../../base/block-memory.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import type { BlockMemory } from '../../../base/memory/block-memory.ts';
 import { assertInside, type DirectReader } from '../direct-reader.ts';
 import { readHdfsIdentity } from './open-hdfs-volume.ts';
 import type { HdfsPlace } from './place.ts';

@@ -8,9 +8,9 @@ import { hdfsRepositoryTests } from '../../../../test/support/repository-files.t
 import { type RunningHdfs, startHdfs, whyNoHdfs } from '../../../../tools/engines/hdfs.ts';
 import { raceAbort } from '../../../base/async/abort.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
-import { newId, type RunId, type StoreId, type VolumeId } from '../../../base/ids.ts';
 import { seededRandom, systemRandom } from '../../../base/random.ts';
 import { openWebHdfs } from '../../../clients/webhdfs/open-webhdfs.ts';
+import { newId, type RunId, type StoreId, type VolumeId } from '../../../contracts/storage/ids.ts';
 import { countQueuedRepairs } from '../../catalog/repair-queue.ts';
 import { processRepairQueue } from '../../replica/repair-queued.ts';
 import { scrubVolume } from '../../replica/scrub.ts';

@@ -3,12 +3,12 @@
  * safe only in this order: check the identity, become the owner, and read the index.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { BlockAddress } from '../../../base/block-address.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
 import { concatBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { RunId, StoreId, VolumeId } from '../../../base/ids.ts';
+import type { BlockMemory } from '../../../base/memory/block-memory.ts';
+import type { BlockAddress } from '../../../contracts/storage/block-address.ts';
+import type { RunId, StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { Capacity } from '../capacity.ts';
 import {
   assertIdentity,

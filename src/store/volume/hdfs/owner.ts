@@ -10,7 +10,7 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import type { RunId } from '../../../base/ids.ts';
+import type { RunId } from '../../../contracts/storage/ids.ts';
 import { decodeLine, encodeLine } from '../identity.ts';
 import { dataPath, type HdfsPlace, ownerName, placeText, tokenOf, uploadsPath } from './place.ts';
 

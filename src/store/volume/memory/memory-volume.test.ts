@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { sealBlock } from '../stored-form.ts';
 import { volumeConformance } from '../volume.conformance.ts';
 import { MemoryVolume } from './memory-volume.ts';

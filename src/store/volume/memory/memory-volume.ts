@@ -4,12 +4,12 @@
  */
 import { assert, present } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
-import { addressKey, type BlockAddress } from '../../../base/block-address.ts';
-import { partitionOf } from '../../../base/block-name.ts';
 import { concatBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { addressKey, type BlockAddress } from '../../../contracts/storage/block-address.ts';
+import { partitionOf } from '../../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { DeleteGate, type DeleteToken } from '../delete-gate.ts';
 import type { StoredRange } from '../stored-form.ts';
 import { type SealedBlock, storedBytesOf, toStoredForm } from '../stored-form.ts';

@@ -7,8 +7,8 @@
 import { type CallOptions, LinkedAbort, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
 import type { Log } from '../../../base/observe/log.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { DirectReader, EngineLocation } from '../direct-reader.ts';
 
 const slowReadMs = 500;

@@ -1,14 +1,14 @@
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { startTestRpc } from '../../../../test/support/rpc.ts';
 import { TcpProxy } from '../../../../test/support/tcp-proxy.ts';
-import { addressKey } from '../../../base/block-address.ts';
-import { BlockMemory } from '../../../base/block-memory.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import { FaultSchedule } from '../../../base/fault-schedule.ts';
-import type { StoreId, VolumeId } from '../../../base/ids.ts';
+import { BlockMemory } from '../../../base/memory/block-memory.ts';
 import { pick, seededRandom, systemRandom } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
+import { addressKey } from '../../../contracts/storage/block-address.ts';
+import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { takeArrival } from '../../rpc/blocks/arrival-checksums.ts';
 import { encodeJson } from '../../rpc/rpc.ts';

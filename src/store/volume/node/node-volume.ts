@@ -6,11 +6,11 @@
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
-import { addressKey, type BlockAddress } from '../../../base/block-address.ts';
 import { type Clock, deadline, systemClock } from '../../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
 import { type Log, silentLog } from '../../../base/observe/log.ts';
+import { addressKey, type BlockAddress } from '../../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { RpcCallOptions, RpcConnection } from '../../rpc/rpc.ts';
 import type { DeleteToken } from '../delete-gate.ts';
 import type { DirectReader } from '../direct-reader.ts';

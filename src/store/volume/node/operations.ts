@@ -3,11 +3,16 @@
  * binary, and the others use JSON.
  */
 import { assert } from '../../../base/assert.ts';
-import { addressKey, type BlockAddress, blockAddressBytes, decodeAddress } from '../../../base/block-address.ts';
-import { ByteReader, ByteWriter } from '../../../base/byte-stream.ts';
 import { fromHex, hex } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { idBytes, type VolumeId } from '../../../base/ids.ts';
+import { ByteReader, ByteWriter } from '../../../base/streams/byte-stream.ts';
+import {
+  addressKey,
+  type BlockAddress,
+  blockAddressBytes,
+  decodeAddress,
+} from '../../../contracts/storage/block-address.ts';
+import { idBytes, type VolumeId } from '../../../contracts/storage/ids.ts';
 import { blockChunkBytes, blockHeaderBytes, jsonOperation } from '../../rpc/rpc.ts';
 import type { DeleteToken } from '../delete-gate.ts';
 import type { EngineLocation } from '../direct-reader.ts';

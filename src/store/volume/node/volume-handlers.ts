@@ -1,10 +1,10 @@
 /** Serves the volumes that are open on this node to the other nodes, which use them through node-volume.ts. */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
-import { give } from '../../../base/block-memory.ts';
-import { partitionCount } from '../../../base/block-name.ts';
 import { type Clock, deadline, systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { give } from '../../../base/memory/block-memory.ts';
+import { partitionCount } from '../../../contracts/storage/block-name.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { RpcContext, RpcHandler, RpcHandlers } from '../../rpc/rpc.ts';
 import { hasCopies, maxCopiesPerCall } from '../has-copies.ts';
 import { decodeHeader, findChunkDamage, sealStored } from '../stored-form.ts';

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
-import type { BlockAddress } from '../../../base/block-address.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
+import type { BlockAddress } from '../../../contracts/storage/block-address.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { Capacity } from '../capacity.ts';
 import { blockOf, blocksOf } from '../file/trial.conformance.ts';
 import { newIdentity } from '../identity.ts';

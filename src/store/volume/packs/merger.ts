@@ -13,10 +13,10 @@
 import { assert } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
-import { type BlockAddress, decodeAddress } from '../../../base/block-address.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
+import { type BlockAddress, decodeAddress } from '../../../contracts/storage/block-address.ts';
 import type { Capacity } from '../capacity.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import { type Frame, frameBytesOf, frameHeaderBytes, recordBytes, recordsIn } from '../segment/format.ts';

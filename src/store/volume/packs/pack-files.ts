@@ -9,7 +9,7 @@
  *   the errors that `volumeError` translates.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
+import type { BlockMemory } from '../../../base/memory/block-memory.ts';
 import type { StoredRange } from '../stored-form.ts';
 
 export type PackFile = { readonly name: string; readonly bytes: number };

@@ -4,14 +4,19 @@
  */
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
-import { addressKey, type BlockAddress, decodeAddress, encodeAddress } from '../../../base/block-address.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
 import { emptyBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
+import type { BlockMemory } from '../../../base/memory/block-memory.ts';
+import {
+  addressKey,
+  type BlockAddress,
+  decodeAddress,
+  encodeAddress,
+} from '../../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { AddressLanes } from '../address-lanes.ts';
 import type { Capacity } from '../capacity.ts';
 import { DeleteGate, type DeleteToken } from '../delete-gate.ts';

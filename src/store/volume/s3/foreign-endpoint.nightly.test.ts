@@ -8,10 +8,10 @@ import { pythonTool } from '../../../../test/api/s3/stock-clients/python-tool.ts
 import { s3RepositoryTests } from '../../../../test/support/repository-files.ts';
 import { concatBytes, equalBytes, utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
-import type { StoreId } from '../../../base/ids.ts';
 import { seededRandom, systemRandom } from '../../../base/random.ts';
 import type { S3Client } from '../../../clients/s3/client.ts';
 import { openS3Client } from '../../../clients/s3/open-s3-client.ts';
+import type { StoreId } from '../../../contracts/storage/ids.ts';
 import { createS3Volume, openS3Volume } from './open-s3-volume.ts';
 import { placeVolume } from './place.ts';
 

@@ -3,7 +3,7 @@
  * ask the endpoint first. This is safe because only the volume's owner writes to it, and the owner lists all blocks
  * when it opens the volume.
  */
-import type { BlockAddress } from '../../../base/block-address.ts';
+import type { BlockAddress } from '../../../contracts/storage/block-address.ts';
 
 /** The filter takes 4 MiB. With a million blocks stored, 3% of new blocks cause an unnecessary request. */
 const slotBits = 25;

@@ -5,11 +5,11 @@
  * the volume knows about the request too.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { addressKey, type BlockAddress } from '../../../base/block-address.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
+import { addressKey, type BlockAddress } from '../../../contracts/storage/block-address.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import type { Owner } from './owner.ts';
 import { blockObject, deletesFolder, pathIn, type VolumePlace } from './place.ts';
 

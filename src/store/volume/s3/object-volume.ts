@@ -4,13 +4,13 @@
  */
 import { assert } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { addressKey, type BlockAddress } from '../../../base/block-address.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { BlockMemory } from '../../../base/memory/block-memory.ts';
 import type { S3ListedObject, S3ListQuery, S3Range } from '../../../clients/s3/client.ts';
+import { addressKey, type BlockAddress } from '../../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { AddressLanes } from '../address-lanes.ts';
 import type { Capacity } from '../capacity.ts';
 import type { DeleteGate, DeleteToken } from '../delete-gate.ts';

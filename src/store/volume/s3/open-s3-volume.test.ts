@@ -1,9 +1,9 @@
 import { afterAll } from 'vitest';
 import { startTestS3Api, testKey } from '../../../../test/support/s3-api.ts';
 import { systemClock } from '../../../base/clock.ts';
-import type { StoreId } from '../../../base/ids.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { openS3Client } from '../../../clients/s3/open-s3-client.ts';
+import type { StoreId } from '../../../contracts/storage/ids.ts';
 import { volumeConformance } from '../volume.conformance.ts';
 import { createS3Volume, openS3Volume } from './open-s3-volume.ts';
 import { placeVolume } from './place.ts';

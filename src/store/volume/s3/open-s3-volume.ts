@@ -5,14 +5,14 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { allDone, mapBounded } from '../../../base/async/promises.ts';
-import type { BlockAddress } from '../../../base/block-address.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
-import { partitionCount } from '../../../base/block-name.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { RunId, StoreId, VolumeId } from '../../../base/ids.ts';
+import type { BlockMemory } from '../../../base/memory/block-memory.ts';
 import type { Random } from '../../../base/random.ts';
+import type { BlockAddress } from '../../../contracts/storage/block-address.ts';
+import { partitionCount } from '../../../contracts/storage/block-name.ts';
+import type { RunId, StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { Capacity } from '../capacity.ts';
 import { DeleteGate } from '../delete-gate.ts';
 import {

@@ -17,9 +17,9 @@
 import { type CallOptions, LinkedAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { type Clock, deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { type Branded, newId, type RunId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
 import type { S3PutOptions } from '../../../clients/s3/client.ts';
+import { type Branded, newId, type RunId } from '../../../contracts/storage/ids.ts';
 import { decodeLine, encodeLine } from '../identity.ts';
 import { ownerName, pathIn, placeText, readSmall, type VolumePlace } from './place.ts';
 

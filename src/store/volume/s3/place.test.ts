@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { type BlockAddress, compareAddresses } from '../../../base/block-address.ts';
-import { nameOfDigest } from '../../../base/block-name.ts';
 import type { S3Client } from '../../../clients/s3/client.ts';
+import { type BlockAddress, compareAddresses } from '../../../contracts/storage/block-address.ts';
+import { nameOfDigest } from '../../../contracts/storage/block-name.ts';
 import { addressOfKey, blockObject, pathIn, placeText, placeVolume } from './place.ts';
 
 const unused = {} as S3Client; // nothing here asks it anything

@@ -3,11 +3,16 @@
  * starts with its partition, and keys sort by block address. See docs/formats/volume-s3.md.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { addressKey, type BlockAddress, blockAddressBytes, decodeAddress } from '../../../base/block-address.ts';
-import { partitionOf } from '../../../base/block-name.ts';
 import { concatBytes, fromHex } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { S3Client, S3Path } from '../../../clients/s3/client.ts';
+import {
+  addressKey,
+  type BlockAddress,
+  blockAddressBytes,
+  decodeAddress,
+} from '../../../contracts/storage/block-address.ts';
+import { partitionOf } from '../../../contracts/storage/block-name.ts';
 
 export type VolumePlace = {
   readonly client: S3Client;

@@ -4,10 +4,10 @@ import { startTestS3Api, type TestS3Api, testKey } from '../../../../test/suppor
 import { UnrulyProxy } from '../../../../test/support/unruly-proxy.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { StoreId } from '../../../base/ids.ts';
 import { seededRandom, systemRandom } from '../../../base/random.ts';
 import type { S3Client } from '../../../clients/s3/client.ts';
 import { openS3Client } from '../../../clients/s3/open-s3-client.ts';
+import type { StoreId } from '../../../contracts/storage/ids.ts';
 import { createS3Volume } from './open-s3-volume.ts';
 import { placeVolume } from './place.ts';
 import { probeTarget } from './probe.ts';

@@ -7,9 +7,9 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { allDone } from '../../../base/async/promises.ts';
 import { equalBytes, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
 import type { S3ListedObject, S3PutOptions } from '../../../clients/s3/client.ts';
+import { newId } from '../../../contracts/storage/ids.ts';
 import { pathIn, placeText, probeFolder, type VolumePlace } from './place.ts';
 
 /** The features in which S3 endpoints differ. */

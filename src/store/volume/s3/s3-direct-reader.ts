@@ -1,5 +1,5 @@
 /** Implements direct-reader.ts for a volume at an S3 endpoint. */
-import type { BlockMemory } from '../../../base/block-memory.ts';
+import type { BlockMemory } from '../../../base/memory/block-memory.ts';
 import { assertInside, type DirectReader } from '../direct-reader.ts';
 import { defaultLimits, readS3Identity } from './open-s3-volume.ts';
 import type { VolumePlace } from './place.ts';

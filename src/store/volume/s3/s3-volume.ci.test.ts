@@ -5,10 +5,10 @@ import { startTestS3Api, type TestS3Api, testKey } from '../../../../test/suppor
 import { UnrulyProxy } from '../../../../test/support/unruly-proxy.ts';
 import { equalBytes, utf8 } from '../../../base/bytes.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
-import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import { seededRandom, systemRandom } from '../../../base/random.ts';
 import type { S3Client, S3ClientOptions } from '../../../clients/s3/client.ts';
 import { openS3Client } from '../../../clients/s3/open-s3-client.ts';
+import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import type { MemoryVolume } from '../memory/memory-volume.ts';
 import { readWholeBlock } from '../read-block.ts';
 import { type SealedBlock, sealBlock, storedBytesOf } from '../stored-form.ts';

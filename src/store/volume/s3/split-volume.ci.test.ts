@@ -7,10 +7,10 @@ import { type Asked, UnrulyProxy } from '../../../../test/support/unruly-proxy.t
 import { raceAbort } from '../../../base/async/abort.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
-import type { StoreId } from '../../../base/ids.ts';
 import { seededRandom, systemRandom } from '../../../base/random.ts';
 import type { S3Client } from '../../../clients/s3/client.ts';
 import { openS3Client } from '../../../clients/s3/open-s3-client.ts';
+import type { StoreId } from '../../../contracts/storage/ids.ts';
 import { decodeLine, encodeLine } from '../identity.ts';
 import { readWholeBlock } from '../read-block.ts';
 import { type SealedBlock, sealBlock } from '../stored-form.ts';

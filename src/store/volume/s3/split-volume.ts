@@ -4,9 +4,9 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { type BlockAddress, compareAddresses } from '../../../base/block-address.ts';
 import type { CopysetError } from '../../../base/errors.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { type BlockAddress, compareAddresses } from '../../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { DeleteToken } from '../delete-gate.ts';
 import type { EngineLocation } from '../direct-reader.ts';
 import type { VolumeIdentity } from '../identity.ts';

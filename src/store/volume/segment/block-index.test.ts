@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { decodeAddress } from '../../../base/block-address.ts';
-import { partitionOf } from '../../../base/block-name.ts';
 import { compareBytes, hex } from '../../../base/bytes.ts';
+import { decodeAddress } from '../../../contracts/storage/block-address.ts';
+import { partitionOf } from '../../../contracts/storage/block-name.ts';
 import { BlockIndex, type IndexQuery, partitionAt } from './block-index.ts';
 import { type IndexRecord, RecordList, recordsIn } from './format.ts';
 import { IndexBuilder } from './index-builder.ts';

@@ -3,8 +3,8 @@
  * list of sorted buffers, the *leaves*. A full leaf is split, so an insertion moves at most 64 KiB. That matters in a
  * large site, where a disk has all its blocks in a few partitions.
  */
-import { blockAddressBytes } from '../../../base/block-address.ts';
-import { partitionCount } from '../../../base/block-name.ts';
+import { blockAddressBytes } from '../../../contracts/storage/block-address.ts';
+import { partitionCount } from '../../../contracts/storage/block-name.ts';
 import { type IndexRecord, readRecord, recordBytes, writeRecord } from './format.ts';
 
 /** The records are in `bytes`, up to the offset `end`. */

@@ -6,12 +6,13 @@
  * A frame's checksum is seeded with a value that is unique to its segment. User data that looks like a frame
  * can therefore not be mistaken for a frame of this segment.
  */
-import { blockPageOffset } from '../../../base/aligned-memory.ts';
+
 import { assert } from '../../../base/assert.ts';
-import { blockAddressBytes } from '../../../base/block-address.ts';
 import { asBuffer, hex, shortLivedBuffer } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { crc32c } from '../../../base/hash.ts';
+import { crc32c } from '../../../base/hash/hash.ts';
+import { blockPageOffset } from '../../../base/memory/aligned-memory.ts';
+import { blockAddressBytes } from '../../../contracts/storage/block-address.ts';
 import type { Incarnation, VolumeIdentity } from '../identity.ts';
 import { storedHeaderBytes } from '../stored-form.ts';
 
@@ -32,7 +33,7 @@ export type FrameKind = keyof typeof frameKinds;
 /** A frame and its position. */
 export type Frame = {
   readonly kind: FrameKind;
-  /** The block's address, encoded as in base/block-address.ts. */
+  /** The block's address, encoded as in contracts/storage/block-address.ts. */
   readonly address: Uint8Array;
   readonly segment: number;
   /** Position of the frame's header in the segment. */

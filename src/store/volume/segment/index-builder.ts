@@ -3,7 +3,7 @@
  * are collected in one *bin* per partition. A bin that is too large to be sorted in one step is divided by the next hex
  * digit of the addresses. The pages that a bin gives up are used again, and finally become the leaves of the index.
  */
-import { blockAddressBytes } from '../../../base/block-address.ts';
+import { blockAddressBytes } from '../../../contracts/storage/block-address.ts';
 import { BlockIndex, defaultRecordsPerLeaf, type History, type Leaf, partitionAt, shrink } from './block-index.ts';
 import { isPutAt, maxStale, recordBytes, segmentAt, sequenceAt, writeStale } from './format.ts';
 import { recordsPerCheck, type Work } from './index-steps.ts';

@@ -1,9 +1,9 @@
 /** Divides the work on an index into steps. All volumes of a process take turns, so 24 disks delay no more than one. */
 
-import { runForTeam, serverTeam } from '../../../base/async/current-team.ts';
 import { Steps } from '../../../base/async/steps.ts';
 import { afterTurn, type Clock } from '../../../base/clock.ts';
-import { perThread } from '../../../base/per-thread.ts';
+import { perThread } from '../../../base/collections/per-thread.ts';
+import { runForTeam, serverTeam } from '../../../base/teams/current-team.ts';
 
 /** Work that yields how many records it has handled since it last yielded. Other code may run at each yield. */
 export type Work = Iterable<number>;

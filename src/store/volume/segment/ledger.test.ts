@@ -1,9 +1,9 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { addressKey } from '../../../base/block-address.ts';
 import { compareBytes, hex } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { sha256 } from '../../../base/hash.ts';
+import { sha256 } from '../../../base/hash/hash.ts';
+import { addressKey } from '../../../contracts/storage/block-address.ts';
 import { BlockIndex } from './block-index.ts';
 import { type Frame, type FrameKind, frameBytesOf, RecordList, segmentHeaderBytes } from './format.ts';
 import { IndexSteps } from './index-steps.ts';

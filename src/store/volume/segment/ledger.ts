@@ -7,10 +7,10 @@
  */
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
-import { decodeAddress, encodeAddress } from '../../../base/block-address.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { indexBytesPerBlock } from '../../../base/memory-needs.ts';
+import { decodeAddress, encodeAddress } from '../../../contracts/storage/block-address.ts';
+import { indexBytesPerBlock } from '../../../contracts/storage/memory-needs.ts';
 import type { BlockStat, ListQuery } from '../volume.ts';
 import type { BlockIndex, IndexQuery } from './block-index.ts';
 import { Contents } from './contents.ts';

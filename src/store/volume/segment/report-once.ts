@@ -1,6 +1,7 @@
 /** A failed compaction or merge is retried, and then finds the same bad frames again. */
-import { type BlockAddress, decodeAddress } from '../../../base/block-address.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
+
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
+import { type BlockAddress, decodeAddress } from '../../../contracts/storage/block-address.ts';
 import type { Frame } from './format.ts';
 
 const maxRememberedFrames = 16_384;

@@ -2,9 +2,10 @@
  * Finds the frames of a segment or pack without its index. A scan finds all complete frames, even behind damage,
  * because it tries every aligned position in a damaged area.
  */
-import { decodeAddress } from '../../../base/block-address.ts';
+
 import { alignUp } from '../../../base/bytes.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import { decodeAddress } from '../../../contracts/storage/block-address.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { DiskFile } from '../../disk/disk.ts';
 import { findDamage } from '../stored-form.ts';
 import {

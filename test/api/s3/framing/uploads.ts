@@ -4,7 +4,7 @@ import { Duplex } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { crc32 } from 'node:zlib';
 import type { Random } from '../../../../src/base/random.ts';
-import { amzDate } from '../../../../src/clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../../../src/contracts/s3/sigv4/canonical.ts';
 import { testKey } from '../../../support/s3-api.ts';
 import { sha256Hex, sign, signedChunks, unsignedChunks } from '../../../support/s3-signer.ts';
 

@@ -2,7 +2,7 @@
 
 import type { S3Code } from '../../../../src/api/s3/errors.ts';
 import { systemClock } from '../../../../src/base/clock.ts';
-import { amzDate } from '../../../../src/clients/s3/sigv4/canonical.ts';
+import { amzDate } from '../../../../src/contracts/s3/sigv4/canonical.ts';
 import type { AccessKey } from '../../../../src/store/access/credentials.ts';
 import { type HeaderList, type Presigned, presign, type Signed, sign } from '../../../support/s3-signer.ts';
 import type { Draft } from './draft.ts';

@@ -1,7 +1,7 @@
 /** The commands for access keys and roles. Their effect must reach every node of every site. */
 
 import { readFile, writeFile } from 'node:fs/promises';
-import type { RoleStatus } from '../../../../src/clients/admin/role-service.ts';
+import type { RoleStatus } from '../../../../src/contracts/admin/role-service.ts';
 import { findText } from '../../../support/client.ts';
 import { writeIamExport } from '../../../support/iam-export.ts';
 import type { Key } from '../../clients/endpoints.ts';

@@ -1,7 +1,7 @@
 /** The commands for backups and for encryption. */
 
 import { readFile, rm, writeFile } from 'node:fs/promises';
-import type { BackupProgress } from '../../../../src/clients/admin/backup-service.ts';
+import type { BackupProgress } from '../../../../src/contracts/admin/backup-service.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk, required, uniqueName } from '../desk.ts';
 import {

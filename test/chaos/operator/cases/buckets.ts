@@ -1,9 +1,9 @@
 /** The commands that create, change and delete buckets, and those that describe their contents. */
 
 import { writeFile } from 'node:fs/promises';
-import { supportedFormatLevel } from '../../../../src/base/format-level.ts';
 import type { ShardPlan } from '../../../../src/cli/scheduling/shard-plan.ts';
-import type { BucketStatus } from '../../../../src/clients/admin/contract.ts';
+import type { BucketStatus } from '../../../../src/contracts/admin/contract.ts';
+import { supportedFormatLevel } from '../../../../src/contracts/storage/format-level.ts';
 import { systemDisk } from '../../backends/backend.ts';
 import { rootKey } from '../../deployment/deployment.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';

@@ -2,8 +2,8 @@
 
 import { readdir, rm } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { StoreStatus } from '../../../../src/clients/admin/contract.ts';
-import type { IssueCode } from '../../../../src/clients/admin/issue-codes.ts';
+import type { StoreStatus } from '../../../../src/contracts/admin/contract.ts';
+import type { IssueCode } from '../../../../src/contracts/admin/issue-codes.ts';
 import { systemDisk } from '../../backends/backend.ts';
 import { etcdIdentity, installEtcd } from '../../deployment/databases.ts';
 import { now } from '../../timeline.ts';

@@ -3,8 +3,8 @@
 import { rm } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import type { EdgeStatus } from '../../../../src/clients/admin/edge-service.ts';
-import type { TargetStatus } from '../../../../src/clients/admin/target-service.ts';
+import type { EdgeStatus } from '../../../../src/contracts/admin/edge-service.ts';
+import type { TargetStatus } from '../../../../src/contracts/admin/target-service.ts';
 import { systemDisk } from '../../backends/backend.ts';
 import type { Key } from '../../clients/endpoints.ts';
 import { Node } from '../../deployment/node.ts';

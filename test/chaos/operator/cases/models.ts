@@ -2,8 +2,8 @@
 
 import { writeFile } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
-import type { ListedCheckpoint, RunInfo } from '../../../../src/base/checkpoints/contract.ts';
-import { makeToken } from '../../../../src/clients/hub/format/tokens.ts';
+import type { ListedCheckpoint, RunInfo } from '../../../../src/contracts/checkpoints/contract.ts';
+import { makeToken } from '../../../../src/contracts/hub/tokens.ts';
 import { rootKey } from '../../deployment/deployment.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk } from '../desk.ts';

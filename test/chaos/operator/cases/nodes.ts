@@ -1,6 +1,6 @@
 /** The commands for the nodes of a site. */
-import type { VolumeStatus } from '../../../../src/clients/admin/contract.ts';
-import type { NodeStatus } from '../../../../src/clients/admin/site-status.ts';
+import type { VolumeStatus } from '../../../../src/contracts/admin/contract.ts';
+import type { NodeStatus } from '../../../../src/contracts/admin/site-status.ts';
 import { stopSpareNodes } from '../../checks/survival.ts';
 import { addDisk } from '../../deployment/deployment.ts';
 import { isManaged } from '../../deployment/plan.ts';

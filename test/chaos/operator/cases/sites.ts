@@ -2,9 +2,9 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick } from '../../../../src/base/random.ts';
-import type { StoreStatus } from '../../../../src/clients/admin/contract.ts';
-import type { GroupStatus } from '../../../../src/clients/admin/group-service.ts';
-import type { Verification } from '../../../../src/clients/admin/verification.ts';
+import type { StoreStatus } from '../../../../src/contracts/admin/contract.ts';
+import type { GroupStatus } from '../../../../src/contracts/admin/group-service.ts';
+import type { Verification } from '../../../../src/contracts/admin/verification.ts';
 import type { Key } from '../../clients/endpoints.ts';
 import { now } from '../../timeline.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';

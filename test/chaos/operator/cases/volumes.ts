@@ -3,8 +3,8 @@
 import { readFile, rm } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { pick } from '../../../../src/base/random.ts';
-import type { NewBucket, StoreStatus, VolumeStatus } from '../../../../src/clients/admin/contract.ts';
-import type { BlockCopies } from '../../../../src/clients/admin/object-data.ts';
+import type { NewBucket, StoreStatus, VolumeStatus } from '../../../../src/contracts/admin/contract.ts';
+import type { BlockCopies } from '../../../../src/contracts/admin/object-data.ts';
 import { isWhole } from '../../../support/whole.ts';
 import { addDisk, rootKey } from '../../deployment/deployment.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';

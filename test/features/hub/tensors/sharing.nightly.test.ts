@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test, vi } from 'vitest';
 import { KiB, MiB } from '../../../../src/base/units.ts';
-import { hubEndpoint } from '../../../../src/clients/hub/format/layout.ts';
+import { hubEndpoint } from '../../../../src/contracts/hub/layout.ts';
 import type { PythonTool } from '../../../api/s3/stock-clients/python-tool.ts';
 import { output } from '../../../api/s3/stock-clients/support/presence.ts';
 import { startJoinedSites, TestSite } from '../../../support/joined-sites.ts';

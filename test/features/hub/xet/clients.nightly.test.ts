@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { hubEndpoint } from '../../../../src/clients/hub/format/layout.ts';
+import { hubEndpoint } from '../../../../src/contracts/hub/layout.ts';
 import { type PythonTool, run } from '../../../api/s3/stock-clients/python-tool.ts';
 import { describeClient, output } from '../../../api/s3/stock-clients/support/presence.ts';
 import { startDevSite } from '../../../support/dev-site.ts';

@@ -1,8 +1,8 @@
 /** The routes of a Xet download, with hand-made requests. clients.nightly.test.ts has the real client. */
 import { hash, randomBytes } from 'node:crypto';
 import { afterAll, expect, test } from 'vitest';
-import { commitKey } from '../../../../src/clients/hub/format/layout.ts';
-import { payloadOf } from '../../../../src/clients/hub/format/tokens.ts';
+import { commitKey } from '../../../../src/contracts/hub/layout.ts';
+import { payloadOf } from '../../../../src/contracts/hub/tokens.ts';
 import { startTestS3Api, testKey } from '../../../support/s3-api.ts';
 import { allow, hubRequests, model, publicPolicy, secretModel, tokenOf } from '../read-requests.ts';
 import { storeRepository } from '../stored-repository.ts';

@@ -7,7 +7,7 @@ import { mkdtemp, open, rm, statfs } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { commitKey, hubEndpoint, revisionPrefix } from '../../../../src/clients/hub/format/layout.ts';
+import { commitKey, hubEndpoint, revisionPrefix } from '../../../../src/contracts/hub/layout.ts';
 import { bodyOf } from '../../../../src/features/hub/hub-bucket.ts';
 import { headersWithHash } from '../../../../src/features/hub/incoming.ts';
 import type { CompletedPart, ObjectStore } from '../../../../src/store/object/store.ts';

@@ -1,11 +1,11 @@
 /** Connects the real sender and the real receiver of blocks through a link that can cut and change their answers. */
 import { hash } from 'node:crypto';
 import { expect, test } from 'vitest';
-import { nameBlock } from '../../../../src/base/block-name.ts';
 import { systemClock } from '../../../../src/base/clock.ts';
 import { CopysetError } from '../../../../src/base/errors.ts';
 import { seededRandom } from '../../../../src/base/random.ts';
 import { KiB, MiB } from '../../../../src/base/units.ts';
+import { nameBlock } from '../../../../src/contracts/storage/block-name.ts';
 import { decodeAnswer, encodeAnswer } from '../../../../src/features/sites/blocks/answer.ts';
 import type { Base } from '../../../../src/features/sites/blocks/differences/base.ts';
 import { DifferenceSender } from '../../../../src/features/sites/blocks/differences/sender.ts';

@@ -10,7 +10,7 @@
  */
 import { expect } from 'vitest';
 import { pick, type Random, seededRandom } from '../../../../src/base/random.ts';
-import type { FailoverStep } from '../../../../src/clients/admin/failover-service.ts';
+import type { FailoverStep } from '../../../../src/contracts/admin/failover-service.ts';
 import type { SiteNetwork } from '../../../store/cluster/machines/network.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
 import { findText, type S3Client } from '../../../support/client.ts';

@@ -3,7 +3,7 @@ import { cp, mkdtemp, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect } from 'vitest';
 import { stringify } from 'yaml';
-import type { StoreStatus } from '../../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../../src/contracts/admin/contract.ts';
 import { root } from '../../../../tools/process.ts';
 import { Cluster, whyNoCluster } from './cluster.ts';
 

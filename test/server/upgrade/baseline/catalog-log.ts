@@ -1,7 +1,7 @@
 /** A copy of the catalog on a disk, with the log that a sole voter keeps beside it. */
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { VolumeId } from '../../../../src/base/ids.ts';
+import type { VolumeId } from '../../../../src/contracts/storage/ids.ts';
 import { logPlaceOf, prepareCopy } from '../../../../src/features/backup/catalog-copy/location.ts';
 import { LogFile } from '../../../../src/features/backup/catalog-copy/log-file.ts';
 import { createSnapshot } from '../../../../src/features/backup/create-snapshot.ts';

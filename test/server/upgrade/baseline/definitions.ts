@@ -1,7 +1,7 @@
 /** Collects the definitions of all records, many of which are private. The real functions still do all the work. */
 import { globSync, readFileSync } from 'node:fs';
 import { registerHooks } from 'node:module';
-import { checksumKinds, checksumTypes } from '../../../../src/base/checksum.ts';
+import { checksumKinds, checksumTypes } from '../../../../src/contracts/s3/checksum.ts';
 import type { FieldCodec } from '../../../../src/store/catalog/codec/fields.ts';
 import * as fields from '../../../../src/store/catalog/codec/fields.ts';
 import * as records from '../../../../src/store/catalog/codec/record.ts';

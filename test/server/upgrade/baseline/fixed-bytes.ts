@@ -1,8 +1,9 @@
 /** Encodes the keys of each kind of catalog record, and each kind of frame of the node protocol. */
-import type { BlockName } from '../../../../src/base/block-name.ts';
+
 import { hex } from '../../../../src/base/bytes.ts';
 import { CopysetError } from '../../../../src/base/errors.ts';
-import type { BucketId, UploadId, VolumeId } from '../../../../src/base/ids.ts';
+import type { BlockName } from '../../../../src/contracts/storage/block-name.ts';
+import type { BucketId, UploadId, VolumeId } from '../../../../src/contracts/storage/ids.ts';
 import { checkpointPassKey } from '../../../../src/features/checkpoints/records.ts';
 import { keyOf, type RecordKind } from '../../../../src/store/catalog/codec/keys.ts';
 import { accessKeyKey } from '../../../../src/store/catalog/records/access-key.ts';

@@ -5,9 +5,9 @@
 import { execFileSync } from 'node:child_process';
 import { json } from 'node:stream/consumers';
 import { isDeepStrictEqual } from 'node:util';
-import { ByteWriter } from '../../../../src/base/byte-stream.ts';
 import { hex } from '../../../../src/base/bytes.ts';
-import { checksumKinds, checksumTypes } from '../../../../src/base/checksum.ts';
+import { ByteWriter } from '../../../../src/base/streams/byte-stream.ts';
+import { checksumKinds, checksumTypes } from '../../../../src/contracts/s3/checksum.ts';
 import type { FieldCodec } from '../../../../src/store/catalog/codec/fields.ts';
 import { type Definition, loadDefinitions, partsOf } from './definitions.ts';
 

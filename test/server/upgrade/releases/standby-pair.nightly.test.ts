@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFailed, test } from 'vitest';
 import { connectAdmin } from '../../../../src/clients/admin/client.ts';
-import type { BucketReplicationStatus } from '../../../../src/clients/admin/replication-status.ts';
+import type { BucketReplicationStatus } from '../../../../src/contracts/admin/replication-status.ts';
 import { startEtcd, whyNoEtcd } from '../../../../tools/engines/etcd.ts';
 import { type Ask, S3Client } from '../../../support/client.ts';
 import { SlowLink } from '../../../support/slow-link.ts';

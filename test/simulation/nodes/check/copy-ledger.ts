@@ -10,11 +10,11 @@
  *    For a coded block, that is the fragment of the volume's slot.
  */
 import { present } from '../../../../src/base/assert.ts';
-import { addressKey, type BlockAddress } from '../../../../src/base/block-address.ts';
-import { type BlockName, partitionOf } from '../../../../src/base/block-name.ts';
 import { concatBytes, hex } from '../../../../src/base/bytes.ts';
-import { codeOfClass } from '../../../../src/base/erasure-code.ts';
-import type { VolumeId } from '../../../../src/base/ids.ts';
+import { addressKey, type BlockAddress } from '../../../../src/contracts/storage/block-address.ts';
+import { type BlockName, partitionOf } from '../../../../src/contracts/storage/block-name.ts';
+import { codeOfClass } from '../../../../src/contracts/storage/erasure-code.ts';
+import type { VolumeId } from '../../../../src/contracts/storage/ids.ts';
 import { layoutCodec } from '../../../../src/store/catalog/records/layout-entry.ts';
 import { partCodec } from '../../../../src/store/catalog/records/part.ts';
 import { blockOfRepairKey } from '../../../../src/store/catalog/records/repair-entry.ts';

@@ -2,7 +2,7 @@
  * Records what clients were told about each key, and checks it. A key is a register whose value is the ETag of its
  * current object.
  */
-import { getOrCreate } from '../../../../src/base/memoize.ts';
+import { getOrCreate } from '../../../../src/base/collections/memoize.ts';
 import type { ObjectPath } from '../../../../src/store/object/store.ts';
 import { findViolation, type Operation } from '../../../store/linearizability/checker.ts';
 import { Violation } from '../../model/violation.ts';

@@ -3,8 +3,9 @@
  * faults seldom produce. Each race has a block of its own, so that no other object keeps the block alive. The ledger of
  * copies decides whether the race did harm.
  */
-import { nameBlock } from '../../../../src/base/block-name.ts';
+
 import { pick } from '../../../../src/base/random.ts';
+import { nameBlock } from '../../../../src/contracts/storage/block-name.ts';
 import { allTrash } from '../../../../src/store/catalog/records/trash.ts';
 import { readTrash } from '../../../../src/store/catalog/trash.ts';
 import { bodyOf } from '../../../support/bodies.ts';

@@ -5,7 +5,7 @@
  * Run it at any size, with a trace: `node test/simulation/nodes/large/lose-rack.ts NODES [SEED]`
  */
 import { present } from '../../../../src/base/assert.ts';
-import type { VolumeId } from '../../../../src/base/ids.ts';
+import type { VolumeId } from '../../../../src/contracts/storage/ids.ts';
 import { allLayouts, layoutCodec } from '../../../../src/store/catalog/records/layout-entry.ts';
 import { collectRecords } from '../../../../src/store/catalog/stored.ts';
 import { copysetOfPartition } from '../../../../src/store/layout/layout.ts';

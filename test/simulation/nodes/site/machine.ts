@@ -4,7 +4,7 @@ import type { CallOptions } from '../../../../src/base/async/abort.ts';
 import { type Clock, steadyClock } from '../../../../src/base/clock.ts';
 import { CopysetError, throwIfBug } from '../../../../src/base/errors.ts';
 import { FaultSchedule } from '../../../../src/base/fault-schedule.ts';
-import type { StoreId } from '../../../../src/base/ids.ts';
+import type { StoreId } from '../../../../src/contracts/storage/ids.ts';
 import { withDiskFaults } from '../../../../src/store/disk/faults/faulty-disk.ts';
 import { MemoryDisk } from '../../../../src/store/disk/memory/memory-disk.ts';
 import { type KnownVolume, writeStoreFile } from '../../../../src/store/startup/directory/store-file.ts';

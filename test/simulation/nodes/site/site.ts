@@ -1,7 +1,7 @@
 /** A simulated site: its catalog, its storage engines and its machines. */
 import { CopysetError } from '../../../../src/base/errors.ts';
-import { newId, type StoreId } from '../../../../src/base/ids.ts';
 import { pick } from '../../../../src/base/random.ts';
+import { newId, type StoreId } from '../../../../src/contracts/storage/ids.ts';
 import { firstEntries, writeFirstVolumes, writeStoreEntry } from '../../../../src/store/startup/prepare-store.ts';
 import { firstCodedSeed } from '../../../support/seeds.ts';
 import { CopyLedger } from '../check/copy-ledger.ts';

@@ -3,7 +3,7 @@
  * new objects often need a block that is being collected.
  */
 import { concatBytes } from '../../../../src/base/bytes.ts';
-import { startHash } from '../../../../src/base/hash.ts';
+import { startHash } from '../../../../src/base/hash/hash.ts';
 import { type Random, seededRandom } from '../../../../src/base/random.ts';
 import type { ObjectPath } from '../../../../src/store/object/store.ts';
 import { blockBytes } from '../site/node.ts';

@@ -1,8 +1,8 @@
 /** Clients that read and write the same few keys through all nodes, and record what they are told. */
 import { concatBytes, equalBytes } from '../../../../src/base/bytes.ts';
-import { parseCode } from '../../../../src/base/erasure-code.ts';
 import { isCopysetError } from '../../../../src/base/errors.ts';
 import { pick } from '../../../../src/base/random.ts';
+import { parseCode } from '../../../../src/contracts/storage/erasure-code.ts';
 import { multipartEtag } from '../../../../src/store/object/content/etags.ts';
 import type { Body, Deletion, ObjectPath, WriteCondition } from '../../../../src/store/object/store.ts';
 import { classWithCode } from '../../../../src/store/replica/coded-classes.ts';

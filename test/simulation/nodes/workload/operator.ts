@@ -1,9 +1,9 @@
 /** What operators do besides the nodes' own background jobs: they collect garbage, scrub, and change the layout. */
 import { present } from '../../../../src/base/assert.ts';
 import { throwIfBug } from '../../../../src/base/errors.ts';
-import type { VolumeId } from '../../../../src/base/ids.ts';
 import type { JobWork } from '../../../../src/base/jobs/jobs.ts';
 import { pick } from '../../../../src/base/random.ts';
+import type { VolumeId } from '../../../../src/contracts/storage/ids.ts';
 import { allVolumes, volumeCodec, volumeKey } from '../../../../src/store/catalog/records/volume-entry.ts';
 import { collectRecords, readRecord } from '../../../../src/store/catalog/stored.ts';
 import { scrub } from '../../../../src/store/maintenance/scrubber.ts';

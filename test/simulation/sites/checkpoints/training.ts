@@ -3,8 +3,8 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { present } from '../../../../src/base/assert.ts';
-import type { CommitRequest } from '../../../../src/base/checkpoints/contract.ts';
 import { isCopysetError } from '../../../../src/base/errors.ts';
+import type { CommitRequest } from '../../../../src/contracts/checkpoints/contract.ts';
 import { withCommit } from '../../../../src/store/kv/kv.ts';
 import { checkpointPassesOf } from '../../../features/checkpoints/support.ts';
 import { bodyOf } from '../../../support/bodies.ts';

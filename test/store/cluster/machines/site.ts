@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { expect } from 'vitest';
 import { assert } from '../../../../src/base/assert.ts';
 import { type AdminClient, connectAdmin } from '../../../../src/clients/admin/client.ts';
-import type { StoreStatus } from '../../../../src/clients/admin/contract.ts';
+import type { StoreStatus } from '../../../../src/contracts/admin/contract.ts';
 import { S3Client } from '../../../support/client.ts';
 import { CopysetProgram, whenReady } from '../../../support/dev-process.ts';
 import { volumesIn } from '../../../support/remote-volumes.ts';

@@ -2,10 +2,11 @@
  * A store with millions of objects that take no memory and no disk: their versions and the lists of their blocks are
  * computed when they are read. Each object has one block. Every hundredth block belongs to no object and is garbage.
  */
-import { type BlockAddress, compareAddresses } from '../../../../src/base/block-address.ts';
-import type { BlockName } from '../../../../src/base/block-name.ts';
+
 import { asBuffer, compareBytes } from '../../../../src/base/bytes.ts';
-import type { BucketId } from '../../../../src/base/ids.ts';
+import { type BlockAddress, compareAddresses } from '../../../../src/contracts/storage/block-address.ts';
+import type { BlockName } from '../../../../src/contracts/storage/block-name.ts';
+import type { BucketId } from '../../../../src/contracts/storage/ids.ts';
 import { allVersions, versionCodec, versionKey } from '../../../../src/store/catalog/records/version.ts';
 import type { Entry, Kv, RangeQuery } from '../../../../src/store/kv/kv.ts';
 import { MemoryVolume } from '../../../../src/store/volume/memory/memory-volume.ts';

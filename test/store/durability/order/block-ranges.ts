@@ -3,7 +3,7 @@
  * writes, so the ranges of the writes are compared with the final positions of the blocks.
  */
 
-import { decodeAddress } from '../../../../src/base/block-address.ts';
+import { decodeAddress } from '../../../../src/contracts/storage/block-address.ts';
 import { openOsDisk } from '../../../../src/store/disk/os/os-disk.ts';
 import { readVolumeIdentity } from '../../../../src/store/volume/file/open-file-volume.ts';
 import { parseSegmentFileName, segmentPath, segmentsPath } from '../../../../src/store/volume/file/paths.ts';

@@ -4,7 +4,7 @@ import type { StartS3Api } from '../../../../../test/support/s3-api.ts';
 import type { HeaderList } from '../../../../../test/support/s3-signer.ts';
 import { raceAbort } from '../../../../base/async/abort.ts';
 import { type Clock, systemClock } from '../../../../base/clock.ts';
-import type { TeamLimits } from '../../../../base/team.ts';
+import type { TeamLimits } from '../../../../base/teams/team.ts';
 import { KiB } from '../../../../base/units.ts';
 
 const crt: HeaderList = [['user-agent', 'CRTS3NativeClient/1.3.1 platform/unknown']];

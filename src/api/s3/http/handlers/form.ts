@@ -1,6 +1,6 @@
 /** Serves an upload from an HTML form. Its key and signature are in the body, so its fields are read first. */
 
-import { isWellFormedKeyId } from '../../../../base/access-key-syntax.ts';
+import { isWellFormedKeyId } from '../../../../contracts/s3/access-key-syntax.ts';
 import { readForm } from '../../form/form.ts';
 import type { Reply } from '../../operation.ts';
 import { idInCredential } from '../../signature/parse-signature.ts';

@@ -1,9 +1,9 @@
 /** Passes a request on to the site that must serve it: the home of its bucket, or the upstream of an edge. */
 
-import { assignRequestTo } from '../../../../base/async/current-team.ts';
-import type { ByteSource } from '../../../../base/byte-source.ts';
 import { isCopysetError, throwIfBug } from '../../../../base/errors.ts';
-import { anonymousTeam } from '../../../../base/team.ts';
+import type { ByteSource } from '../../../../base/streams/byte-source.ts';
+import { assignRequestTo } from '../../../../base/teams/current-team.ts';
+import { anonymousTeam } from '../../../../base/teams/team.ts';
 import type { AuthorizedRequest, RequestToForward } from '../../authorizer.ts';
 import { type Destination, hasMoved } from '../../forwarding.ts';
 import type { Reply } from '../../operation.ts';

@@ -2,8 +2,8 @@
 import type { Socket } from 'node:net';
 import { copyOf } from '../../../../base/bytes.ts';
 import { CopysetError } from '../../../../base/errors.ts';
-import type { RequestId } from '../../../../base/ids.ts';
-import { ReadBudget } from '../../../../base/read-budget.ts';
+import { ReadBudget } from '../../../../base/net/read-budget.ts';
+import type { RequestId } from '../../../../contracts/storage/ids.ts';
 import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from '../client-errors.ts';
 import { closeInOrder } from '../close-in-order.ts';
 import { Exchange } from '../exchange.ts';

@@ -5,8 +5,8 @@
 
 import { createRequire } from 'node:module';
 import { assert } from '../../../../base/assert.ts';
-import { partOf } from '../../../../base/byte-queue.ts';
 import { emptyBytes } from '../../../../base/bytes.ts';
+import { partOf } from '../../../../base/streams/byte-queue.ts';
 import { HeaderFields, type RequestHead } from '../../request.ts';
 import type { ParserError } from '../client-errors.ts';
 

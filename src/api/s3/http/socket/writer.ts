@@ -5,11 +5,11 @@ import type { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Awaitable } from '../../../../base/async/promises.ts';
 import { CopysetError } from '../../../../base/errors.ts';
-import { isHeaderName, isHeaderValue } from '../../../../base/header-syntax.ts';
-import { type FileSpan, type Libc, linuxErrors } from '../../../../base/libc.ts';
-import { http } from '../../../../base/node-http.ts';
+import { isHeaderName, isHeaderValue } from '../../../../base/net/header-syntax.ts';
+import { http } from '../../../../base/net/node-http.ts';
+import { type FileSpan, type Libc, linuxErrors } from '../../../../base/os/libc.ts';
 import type { SocketHandle } from '../../../../base/socket-handle.ts';
-import { writeAndWait } from '../../../../base/write-and-wait.ts';
+import { writeAndWait } from '../../../../base/streams/write-and-wait.ts';
 import type { ReplyHead } from '../transport.ts';
 
 type Framing = {

@@ -1,8 +1,8 @@
 /** Decides which steps a failover or a failback has, and which site carries out each. It does no I/O. */
 
 import { cmd } from '../../../../base/shell.ts';
-import type { FailoverStep } from '../../../../clients/admin/failover-service.ts';
-import type { GroupStatus } from '../../../../clients/admin/group-service.ts';
+import type { FailoverStep } from '../../../../contracts/admin/failover-service.ts';
+import type { GroupStatus } from '../../../../contracts/admin/group-service.ts';
 import { sitesOf } from '../../../../store/catalog/replicated.ts';
 import type { Attachment } from '../../group/attachments/attachments.ts';
 import { releasesLostStandby } from '../../protocol/core/change-roles.ts';

@@ -15,7 +15,7 @@ import {
   type FailoverService,
   type FailoverStep,
   needsForce,
-} from '../../../../clients/admin/failover-service.ts';
+} from '../../../../contracts/admin/failover-service.ts';
 import { listBuckets } from '../../../../store/catalog/buckets.ts';
 import { withoutPlaceholders } from '../../../../store/catalog/placeholders.ts';
 import { isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';

@@ -3,7 +3,7 @@
 import type { OwnStatus } from '../../../../api/admin/own-status.ts';
 import { inSeconds, type StatusGauge } from '../../../../api/admin/status-gauge.ts';
 import type { Clock } from '../../../../base/clock.ts';
-import { type BucketLink, lagMsOf, linksOf } from '../../../../clients/admin/replication-status.ts';
+import { type BucketLink, lagMsOf, linksOf } from '../../../../contracts/admin/replication-status.ts';
 
 export function defineLinks(gauge: StatusGauge, own: StatusGauge<OwnStatus>, clock: Clock): void {
   const each = (name: string, help: string, read: (link: BucketLink) => number | undefined) =>

@@ -5,7 +5,7 @@
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
-import { type BucketId, newId } from '../../../../base/ids.ts';
+import { type BucketId, newId } from '../../../../contracts/storage/ids.ts';
 import { storedAs } from '../../../../store/catalog/bucket-travel.ts';
 import { type BucketRecord, lastingIdOf } from '../../../../store/catalog/records/bucket.ts';
 import { settingsUnder } from '../../../../store/catalog/saved-settings.ts';

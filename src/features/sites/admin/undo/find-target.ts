@@ -5,7 +5,7 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import { cmd } from '../../../../base/shell.ts';
-import { printSince, type UndoRequest } from '../../../../clients/admin/undo-service.ts';
+import { printSince, type UndoRequest } from '../../../../contracts/admin/undo-service.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
 import { type DeletedTally, findDeleted, readKeptBucket } from '../../../../store/catalog/deleted-buckets.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../../store/catalog/records/bucket.ts';

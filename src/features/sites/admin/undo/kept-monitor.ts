@@ -2,8 +2,8 @@
 
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { equalBytes } from '../../../../base/bytes.ts';
-import type { BucketId } from '../../../../base/ids.ts';
 import { dayMs } from '../../../../base/units.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import { findBucket, listBuckets } from '../../../../store/catalog/buckets.ts';
 import { absenceCheck } from '../../../../store/catalog/confirm-reads.ts';
 import { isOfDeletedBucket } from '../../../../store/catalog/deleted-buckets.ts';

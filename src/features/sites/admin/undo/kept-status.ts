@@ -1,6 +1,6 @@
 /** What `status` says about the deleted versions and the deleted buckets that this site keeps. */
 import type { CallOptions } from '../../../../base/async/abort.ts';
-import type { DeletedBucket, Kept, KeptVersions } from '../../../../clients/admin/undo-service.ts';
+import type { DeletedBucket, Kept, KeptVersions } from '../../../../contracts/admin/undo-service.ts';
 import { type DeletedTally, isOfDeletedBucket } from '../../../../store/catalog/deleted-buckets.ts';
 import { lastingIdOf } from '../../../../store/catalog/records/bucket.ts';
 import { allTallies, type Tally, tallyCodec } from '../../../../store/catalog/records/kept.ts';

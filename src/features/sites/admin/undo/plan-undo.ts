@@ -6,7 +6,7 @@
  * with versioning, the other kept versions return to their places in the history.
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
-import type { BucketId } from '../../../../base/ids.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import { keepsVersions } from '../../../../store/catalog/find-version.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import { keptIn, keptOf } from '../../../../store/catalog/records/kept.ts';

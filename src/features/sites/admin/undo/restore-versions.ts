@@ -6,11 +6,11 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
 import { Semaphore } from '../../../../base/async/semaphore.ts';
-import { give } from '../../../../base/block-memory.ts';
-import { hasName } from '../../../../base/block-name.ts';
 import { settlesWithin } from '../../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
+import { give } from '../../../../base/memory/block-memory.ts';
 import { MiB } from '../../../../base/units.ts';
+import { hasName } from '../../../../contracts/storage/block-name.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
 import { enumField, flagField, listField, recordField, textField } from '../../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';

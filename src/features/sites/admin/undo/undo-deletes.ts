@@ -12,8 +12,6 @@
 
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError } from '../../../../base/errors.ts';
-import { heldBackReason, IncompleteFolders } from '../../../../base/last-files/incomplete-folders.ts';
-import { isLastFile, rankOf } from '../../../../base/last-files/names.ts';
 import { cmd } from '../../../../base/shell.ts';
 import { MiB } from '../../../../base/units.ts';
 import type {
@@ -22,7 +20,9 @@ import type {
   UndoProgress,
   UndoRequest,
   UndoService,
-} from '../../../../clients/admin/undo-service.ts';
+} from '../../../../contracts/admin/undo-service.ts';
+import { heldBackReason, IncompleteFolders } from '../../../../contracts/checkpoints/last-files/incomplete-folders.ts';
+import { isLastFile, rankOf } from '../../../../contracts/checkpoints/last-files/names.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
 import { type DeletedTally, findDeleted } from '../../../../store/catalog/deleted-buckets.ts';
 import { type BucketRecord, bucketKey } from '../../../../store/catalog/records/bucket.ts';

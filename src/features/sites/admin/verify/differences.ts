@@ -1,7 +1,7 @@
 /** Defines when two sites have the same version or the same settings, and names what differs. It does no I/O. */
 
 import { equalBytes } from '../../../../base/bytes.ts';
-import type { DifferenceKind } from '../../../../clients/admin/verification.ts';
+import type { DifferenceKind } from '../../../../contracts/admin/verification.ts';
 import { sharedSettings } from '../../../../store/catalog/bucket-travel.ts';
 import { type BucketRecord, bucketCodec } from '../../../../store/catalog/records/bucket.ts';
 import { type VersionName, type VersionRecord, versionCodec } from '../../../../store/catalog/records/version.ts';

@@ -4,11 +4,11 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { acquireForBlock } from '../../../../base/async/memory-budget.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
 import { Steps } from '../../../../base/async/steps.ts';
-import { give } from '../../../../base/block-memory.ts';
 import { compareBytes, successor } from '../../../../base/bytes.ts';
 import { isCopysetError } from '../../../../base/errors.ts';
-import { startHash } from '../../../../base/hash.ts';
-import type { BucketId } from '../../../../base/ids.ts';
+import { startHash } from '../../../../base/hash/hash.ts';
+import { give } from '../../../../base/memory/block-memory.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import { allRepairs } from '../../../../store/catalog/records/repair-entry.ts';
 import { tombstoneKey } from '../../../../store/catalog/records/tombstone.ts';
 import {

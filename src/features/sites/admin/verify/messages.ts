@@ -1,6 +1,6 @@
 /** The calls of verification. All are long calls (long-calls.ts), because they may read many blocks. */
 
-import { differenceKinds } from '../../../../clients/admin/verification.ts';
+import { differenceKinds } from '../../../../contracts/admin/verification.ts';
 import {
   bytesField,
   enumField,

@@ -1,7 +1,7 @@
 /** Stores the last verification of each replica, in the replica and at the home, and says when the next is due. */
 
 import type { CallOptions } from '../../../../base/async/abort.ts';
-import type { LastVerification, Verification } from '../../../../clients/admin/verification.ts';
+import type { LastVerification, Verification } from '../../../../contracts/admin/verification.ts';
 import {
   type VerificationPosition,
   type VerificationRecord,

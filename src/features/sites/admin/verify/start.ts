@@ -1,7 +1,7 @@
 /** Connects verification to a site. Most of its code is loaded only when it first runs. */
 
 import { present } from '../../../../base/assert.ts';
-import { once } from '../../../../base/memoize.ts';
+import { once } from '../../../../base/collections/memoize.ts';
 import { isReplicated } from '../../../../store/catalog/replicated.ts';
 import type { BlockParts } from '../../blocks/intakes.ts';
 import type { PeerMethod } from '../../peers.ts';

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import { afterStep, randomWeights } from '../../../../../test/support/weights.ts';
 import { present } from '../../../../base/assert.ts';
-import { nameBlock } from '../../../../base/block-name.ts';
 import { systemClock } from '../../../../base/clock.ts';
-import type { BucketId } from '../../../../base/ids.ts';
 import { seededRandom } from '../../../../base/random.ts';
 import { KiB, MiB } from '../../../../base/units.ts';
+import { nameBlock } from '../../../../contracts/storage/block-name.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import { type VersionRecord, versionCodec, versionKey } from '../../../../store/catalog/records/version.ts';
 import { MemoryKv } from '../../../../store/kv/memory/memory-kv.ts';
 import { BaseFinder } from './base-finder.ts';

@@ -12,12 +12,12 @@
  */
 import { type CallOptions, throwIfAborted } from '../../../../base/async/abort.ts';
 import { Steps } from '../../../../base/async/steps.ts';
-import { TeamSemaphore } from '../../../../base/async/team-semaphore.ts';
-import { BoundedMap } from '../../../../base/bounded-map.ts';
 import { concatBytes } from '../../../../base/bytes.ts';
 import type { Clock } from '../../../../base/clock.ts';
+import { BoundedMap } from '../../../../base/collections/bounded-map.ts';
+import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { isCopysetError, throwIfBug } from '../../../../base/errors.ts';
-import { getOrCreate } from '../../../../base/memoize.ts';
+import { TeamSemaphore } from '../../../../base/teams/team-semaphore.ts';
 import { KiB, MiB } from '../../../../base/units.ts';
 import { haveSameBlocks, type VersionRecord } from '../../../../store/catalog/records/version.ts';
 import type { PlacedRef } from '../../../../store/object/content/manifest.ts';

@@ -4,10 +4,10 @@
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { eachInSteps, Steps } from '../../../../base/async/steps.ts';
-import { BoundedMap } from '../../../../base/bounded-map.ts';
 import type { Clock } from '../../../../base/clock.ts';
-import type { BucketId } from '../../../../base/ids.ts';
+import { BoundedMap } from '../../../../base/collections/bounded-map.ts';
 import { MiB } from '../../../../base/units.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import {
   type VersionName,
   type VersionRecord,

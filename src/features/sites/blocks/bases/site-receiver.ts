@@ -1,6 +1,6 @@
 /** Gives the search for bases the blocks of a site. */
 import type { CallOptions } from '../../../../base/async/abort.ts';
-import { moveOut } from '../../../../base/block-memory.ts';
+import { moveOut } from '../../../../base/memory/block-memory.ts';
 import { decodeNode, walkContent } from '../../../../store/object/content/manifest.ts';
 import type { ObjectContext } from '../../../../store/object/context.ts';
 import type { BlockLocation } from '../../../../store/replica/block-store.ts';

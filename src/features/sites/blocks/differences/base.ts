@@ -1,9 +1,9 @@
 /** The base of a block: similar bytes that the sender and the receiver both have, as ranges of other blocks. */
 import { type CallOptions, throwIfAborted } from '../../../../base/async/abort.ts';
-import { give } from '../../../../base/block-memory.ts';
-import type { ByteRange } from '../../../../base/byte-range.ts';
 import { copyInto } from '../../../../base/bytes.ts';
 import { throwIfBug } from '../../../../base/errors.ts';
+import { give } from '../../../../base/memory/block-memory.ts';
+import type { ByteRange } from '../../../../contracts/storage/byte-range.ts';
 import { type BaseRange, maxBaseRanges } from '../../protocol/messages.ts';
 
 export type Base<Range extends BaseRange = BaseRange> = {

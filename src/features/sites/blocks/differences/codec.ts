@@ -7,9 +7,9 @@ import { availableParallelism } from 'node:os';
 import { promisify } from 'node:util';
 import { constants, zstdCompress, zstdDecompress } from 'node:zlib';
 import { assert } from '../../../../base/assert.ts';
-import { freeMemory } from '../../../../base/block-memory.ts';
 import { copyOf } from '../../../../base/bytes.ts';
 import { CopysetError } from '../../../../base/errors.ts';
+import { freeMemory } from '../../../../base/memory/block-memory.ts';
 import { MiB } from '../../../../base/units.ts';
 
 /** A block is encoded in units of this size. Its last unit may be shorter. */

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { SimTime } from '../../../../../test/support/sim-clock.ts';
 import { raceAbort } from '../../../../base/async/abort.ts';
-import { runForTeam } from '../../../../base/async/current-team.ts';
-import { nameBlock } from '../../../../base/block-name.ts';
 import { systemClock } from '../../../../base/clock.ts';
+import { runForTeam } from '../../../../base/teams/current-team.ts';
+import { nameBlock } from '../../../../contracts/storage/block-name.ts';
 import type { Base } from './base.ts';
 import { DifferenceSender } from './sender.ts';
 

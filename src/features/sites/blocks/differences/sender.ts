@@ -10,12 +10,12 @@
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { Steps } from '../../../../base/async/steps.ts';
-import { TeamSemaphore } from '../../../../base/async/team-semaphore.ts';
-import { giveAtEnd } from '../../../../base/block-memory.ts';
-import type { ByteRange } from '../../../../base/byte-range.ts';
 import { concatBytes } from '../../../../base/bytes.ts';
 import { type Clock, deadline } from '../../../../base/clock.ts';
 import { throwIfBug } from '../../../../base/errors.ts';
+import { giveAtEnd } from '../../../../base/memory/block-memory.ts';
+import { TeamSemaphore } from '../../../../base/teams/team-semaphore.ts';
+import type { ByteRange } from '../../../../contracts/storage/byte-range.ts';
 import type { BaseRange } from '../../protocol/messages.ts';
 import { type DifferenceMode, sizeField } from '../answer.ts';
 import { type Base, readBase } from './base.ts';

@@ -11,7 +11,7 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { equalBytes, utf8 } from '../../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
-import { sha256 } from '../../../../base/hash.ts';
+import { sha256 } from '../../../../base/hash/hash.ts';
 import { SecretBox } from '../../../../store/access/credentials.ts';
 import {
   bytesField,

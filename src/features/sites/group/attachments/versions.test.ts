@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { BucketId } from '../../../../base/ids.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import type { AttachmentRecord } from '../../../../store/catalog/records/attachment.ts';
 import { isNewer, movedTo, withOwnChanges } from './versions.ts';
 

@@ -3,15 +3,15 @@
  * identity whose key it has proven.
  */
 import type { Socket } from 'node:net';
-import { runForTeam } from '../../../../base/async/current-team.ts';
 import { noPermit, type Permit, Semaphore } from '../../../../base/async/semaphore.ts';
 import { Steps } from '../../../../base/async/steps.ts';
 import { equalBytes, totalBytes, utf8 } from '../../../../base/bytes.ts';
 import type { Clock } from '../../../../base/clock.ts';
+import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { CopysetError, toCopysetError } from '../../../../base/errors.ts';
-import { getOrCreate } from '../../../../base/memoize.ts';
-import type { Newcomer } from '../../../../base/newcomers.ts';
+import type { Newcomer } from '../../../../base/net/newcomers.ts';
 import type { Log } from '../../../../base/observe/log.ts';
+import { runForTeam } from '../../../../base/teams/current-team.ts';
 import { MiB } from '../../../../base/units.ts';
 import { BlockConnection } from '../../../../store/rpc/blocks/block-connection.ts';
 import { BlockThreads } from '../../../../store/rpc/blocks/block-threads.ts';

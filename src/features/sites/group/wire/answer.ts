@@ -1,14 +1,14 @@
 /** Answers one call of a peer: checks it, reads its message, and sends what the method yields. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { currentTeam, runForTeam, serverTeam } from '../../../../base/async/current-team.ts';
 import type { Semaphore } from '../../../../base/async/semaphore.ts';
 import { Steps } from '../../../../base/async/steps.ts';
 import type { Clock } from '../../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../../base/errors.ts';
 import { type AuditEntry, type AuditLog, failureOf, runAudited } from '../../../../base/observe/audit.ts';
 import type { Log } from '../../../../base/observe/log.ts';
+import { writeAndWait } from '../../../../base/streams/write-and-wait.ts';
+import { currentTeam, runForTeam, serverTeam } from '../../../../base/teams/current-team.ts';
 import { KiB } from '../../../../base/units.ts';
-import { writeAndWait } from '../../../../base/write-and-wait.ts';
 import { maxMessageBytes, type Peer, type PeerMethod, type Upload } from '../../peers.ts';
 import { complete, encodeError, fields, maxUnreadMs, protocolVersion, stallMs } from './protocol.ts';
 import { type Patience, piecesOf, unlessStalled } from './stall.ts';

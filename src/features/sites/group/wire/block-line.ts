@@ -1,9 +1,9 @@
 /** The caller's end of one block connection to another site. block-protocol.ts describes its frames. */
 import { abortedError } from '../../../../base/async/abort.ts';
-import { type BlockMemory, give } from '../../../../base/block-memory.ts';
 import { asBuffer } from '../../../../base/bytes.ts';
 import type { Clock } from '../../../../base/clock.ts';
 import { CopysetError } from '../../../../base/errors.ts';
+import { type BlockMemory, give } from '../../../../base/memory/block-memory.ts';
 import { BlockConnection, type BlockHead } from '../../../../store/rpc/blocks/block-connection.ts';
 import type { BlockThreads } from '../../../../store/rpc/blocks/block-threads.ts';
 import type { SmallFrame } from '../../../../store/rpc/blocks/messages.ts';

@@ -9,7 +9,7 @@
  */
 import { timingSafeEqual } from 'node:crypto';
 import { asBuffer, concatBytes, utf8 } from '../../../../base/bytes.ts';
-import { hmacSha256 } from '../../../../base/hash.ts';
+import { hmacSha256 } from '../../../../base/hash/hash.ts';
 import { protocolVersion } from './protocol.ts';
 
 /** The most calls that a caller has sent on one connection and that have not been answered. */

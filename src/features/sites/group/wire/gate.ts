@@ -2,10 +2,10 @@
 import type { Socket } from 'node:net';
 import { TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { type Clock, settlesWithin } from '../../../../base/clock.ts';
-import { Handshakes } from '../../../../base/handshakes.ts';
-import { type Newcomer, Newcomers } from '../../../../base/newcomers.ts';
+import { Handshakes } from '../../../../base/net/handshakes.ts';
+import { type Newcomer, Newcomers } from '../../../../base/net/newcomers.ts';
+import { closeOnError } from '../../../../base/net/tls-errors.ts';
 import type { Log } from '../../../../base/observe/log.ts';
-import { closeOnError } from '../../../../base/tls-errors.ts';
 import { fixedBytes, frameKinds } from '../../../../store/rpc/frames.ts';
 import { identityInTicket } from './block-protocol.ts';
 import { newSecureContext } from './protocol.ts';

@@ -10,7 +10,7 @@
  */
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { CopysetError, fromWire, toWire, type WireError } from '../../../../base/errors.ts';
-import { lowestFormatLevel } from '../../../../base/format-level.ts';
+import { lowestFormatLevel } from '../../../../contracts/storage/format-level.ts';
 
 /** Sites and edges exchange stored records, so those with an older format must not connect. */
 export const protocolVersion = lowestFormatLevel;

@@ -1,7 +1,7 @@
 /** Remembers where the bucket logs end. The cursor names the logs that have grown, so only their heads are read. */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import type { Clock } from '../../../../base/clock.ts';
-import type { BucketId } from '../../../../base/ids.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import {
   type LogCursor,
   logCursorCodec,

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import type { BucketId } from '../../../../base/ids.ts';
 import { silentLog } from '../../../../base/observe/log.ts';
 import { seededRandom } from '../../../../base/random.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import {
   logBatchKey,
   logCursorCodec,

@@ -18,10 +18,10 @@ import { type CallOptions, raceAbort } from '../../../../base/async/abort.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
 import { equalBytes } from '../../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
-import { type BucketId, newId } from '../../../../base/ids.ts';
 import type { Log } from '../../../../base/observe/log.ts';
 import type { Random } from '../../../../base/random.ts';
 import { KiB } from '../../../../base/units.ts';
+import { type BucketId, newId } from '../../../../contracts/storage/ids.ts';
 import {
   type LogCursor,
   type LogHead,

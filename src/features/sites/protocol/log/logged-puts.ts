@@ -1,6 +1,6 @@
 /** Selects the operations of a commit that belong in the logs of buckets, and turns them into changes. */
 import { compareBytes, hex } from '../../../../base/bytes.ts';
-import { type BucketId, idBytes, type UploadId } from '../../../../base/ids.ts';
+import { type BucketId, idBytes, type UploadId } from '../../../../contracts/storage/ids.ts';
 import { keyPrefixes, type RecordKind } from '../../../../store/catalog/codec/keys.ts';
 import { appLockCodec } from '../../../../store/catalog/records/app-lock.ts';
 import { bucketCodec } from '../../../../store/catalog/records/bucket.ts';

@@ -1,8 +1,8 @@
 /** Reads a bucket log from the position that a replica presents. */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { hex } from '../../../../base/bytes.ts';
-import type { BucketId } from '../../../../base/ids.ts';
 import { MiB } from '../../../../base/units.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import {
   allLogHeads,
   batchHeaderDecoder,

@@ -1,6 +1,6 @@
 /** The cursor names the logs that have grown last, so that a node need not wake the readers of all logs. */
 
-import type { BucketId } from '../../../../base/ids.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import type { LogCursor } from '../../../../store/catalog/records/bucket-log.ts';
 
 const maxRecent = 32;

@@ -13,9 +13,9 @@
  * A part of a multipart upload takes the same steps (link/apply-uploads.ts).
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
-import { TeamSemaphore } from '../../../../base/async/team-semaphore.ts';
+import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../../base/errors.ts';
-import { getOrCreate } from '../../../../base/memoize.ts';
+import { TeamSemaphore } from '../../../../base/teams/team-semaphore.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import { isHome } from '../../../../store/catalog/replicated.ts';
 import { maxSmallBytes } from '../../blocks/carrier.ts';

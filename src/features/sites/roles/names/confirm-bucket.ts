@@ -5,7 +5,7 @@
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
-import { newId } from '../../../../base/ids.ts';
+import { newId } from '../../../../contracts/storage/ids.ts';
 import { planRemovedBucket } from '../../../../store/catalog/bucket-count.ts';
 import { addBucket } from '../../../../store/catalog/buckets.ts';
 import { readKeptBucket } from '../../../../store/catalog/deleted-buckets.ts';

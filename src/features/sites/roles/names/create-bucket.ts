@@ -10,9 +10,9 @@
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { Semaphore } from '../../../../base/async/semaphore.ts';
+import { memoize } from '../../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
-import { type BucketId, newId } from '../../../../base/ids.ts';
-import { memoize } from '../../../../base/memoize.ts';
+import { type BucketId, newId } from '../../../../contracts/storage/ids.ts';
 import { addBucket, bucketExists } from '../../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import { reservationKey } from '../../../../store/catalog/records/pair-names.ts';

@@ -1,5 +1,5 @@
 /** The calls that the sites of a protected pair make about the names of buckets. */
-import type { BucketId } from '../../../../base/ids.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import {
   enumField,
   flagField,

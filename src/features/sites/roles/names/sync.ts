@@ -5,7 +5,7 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { deadline } from '../../../../base/clock.ts';
 import { CopysetError } from '../../../../base/errors.ts';
-import type { BucketId } from '../../../../base/ids.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import {
   allDeletionNotes,
   type DeletionNote,

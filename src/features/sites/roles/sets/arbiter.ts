@@ -6,7 +6,7 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { equalBytes, utf8 } from '../../../../base/bytes.ts';
 import { type Clock, deadline } from '../../../../base/clock.ts';
 import { CopysetError } from '../../../../base/errors.ts';
-import { newId } from '../../../../base/ids.ts';
+import { newId } from '../../../../contracts/storage/ids.ts';
 import { enumField, idField, uintField } from '../../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
 import type { SetsRecord } from '../../../../store/catalog/records/failover-sets.ts';

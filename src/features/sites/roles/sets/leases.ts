@@ -9,10 +9,10 @@
  * A lease also proves the names of a pair: the home's at the active site, and the standby's at the other one.
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
-import { runForTeam, serverTeam } from '../../../../base/async/current-team.ts';
 import { settlesWithin } from '../../../../base/clock.ts';
+import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { CopysetError, toCopysetError } from '../../../../base/errors.ts';
-import { getOrCreate } from '../../../../base/memoize.ts';
+import { runForTeam, serverTeam } from '../../../../base/teams/current-team.ts';
 import type { SetsRecord } from '../../../../store/catalog/records/failover-sets.ts';
 import { activeOf, haveSameTerm, isAhead } from '../../protocol/core/sets.ts';
 import type { SiteParts } from '../../protocol/parts.ts';

@@ -1,8 +1,8 @@
 /** Reads and changes what this site knows of the failover sets that it shares with another site. */
 import { assert } from '../../../../base/assert.ts';
 import type { CallOptions } from '../../../../base/async/abort.ts';
+import { memoize } from '../../../../base/collections/memoize.ts';
 import { CopysetError } from '../../../../base/errors.ts';
-import { memoize } from '../../../../base/memoize.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import { type SetsRecord, setsCodec, setsKey } from '../../../../store/catalog/records/failover-sets.ts';
 import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';

@@ -2,7 +2,7 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError, isCopysetError, needsForce, throwIfBug, toCopysetError } from '../../../../base/errors.ts';
 import { sh } from '../../../../base/shell.ts';
-import { type Issue, issue } from '../../../../clients/admin/issues.ts';
+import { type Issue, issue } from '../../../../contracts/admin/issues.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../../store/catalog/records/bucket-sites.ts';
 import { isReplicated, type ReplicatedBucket } from '../../../../store/catalog/replicated.ts';

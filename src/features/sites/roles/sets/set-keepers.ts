@@ -1,10 +1,10 @@
 /** Runs the jobs of the sets that this site takes part in, and says what they mean for each bucket. */
 import type { CallOptions } from '../../../../base/async/abort.ts';
+import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { throwIfBug } from '../../../../base/errors.ts';
 import type { JobRules, JobRunner } from '../../../../base/jobs/runner.ts';
-import { getOrCreate } from '../../../../base/memoize.ts';
 import { hourMs } from '../../../../base/units.ts';
-import { type Issue, issue } from '../../../../clients/admin/issues.ts';
+import { type Issue, issue } from '../../../../contracts/admin/issues.ts';
 import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import type { GroupView } from '../../peers.ts';
 import { setOf, targetSetOf } from '../../protocol/core/sets.ts';

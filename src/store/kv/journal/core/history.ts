@@ -5,7 +5,7 @@
  */
 
 import { equalBytes } from '../../../../base/bytes.ts';
-import type { VolumeId } from '../../../../base/ids.ts';
+import type { VolumeId } from '../../../../contracts/storage/ids.ts';
 import type { Revision } from '../../kv.ts';
 
 /** `number` orders terms; `nonce` distinguishes two starts that chose the same number independently. */

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import type { VolumeId } from '../../../../base/ids.ts';
+import type { VolumeId } from '../../../../contracts/storage/ids.ts';
 import type { JournalSet, Point } from './history.ts';
 import { type DamagedJournal, decideRecovery, type InnerState, type JournalReport } from './recovery.ts';
 

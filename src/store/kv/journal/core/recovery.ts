@@ -5,7 +5,7 @@
  */
 
 import type { ErrorCode } from '../../../../base/errors.ts';
-import type { VolumeId } from '../../../../base/ids.ts';
+import type { VolumeId } from '../../../../contracts/storage/ids.ts';
 import type { Revision } from '../../kv.ts';
 import type { JournalSet, PlacedSet } from './history.ts';
 import { type Chain, comparePoints, type Point, type TermRun } from './history.ts';
