@@ -8,10 +8,10 @@ import { replaceRootKey, saveNextRootKey } from '../store/startup/directory/root
 import type { OpenStore } from '../store/startup/prepare-store.ts';
 import type { ServerOptions } from './running-server.ts';
 
-type Parts = Pick<OpenStore, 'key' | 'store'>;
+type Dependencies = Pick<OpenStore, 'key' | 'store'>;
 type Settings = Pick<ServerOptions, 'directory' | 'catalog' | 'rootKey' | 'rootKeyDirectory'>;
 
-export function openAccount({ key, store }: Parts, options: Settings): ServerAccount {
+export function openAccount({ key, store }: Dependencies, options: Settings): ServerAccount {
   const account = { key, accountId: accountIdOfStore(store) };
   const path = rootKeyDirectoryOf(options);
   return new ServerAccount(account, path === undefined ? undefined : (next) => replaceRootKey(openOsDisk(path), next));

@@ -7,7 +7,7 @@ import type { Monitoring } from './monitoring/monitoring.ts';
 import { writeProblem } from './monitoring/serve-observability.ts';
 import type { ServerOptions } from './running-server.ts';
 
-type Parts = {
+type Dependencies = {
   readonly readiness: Monitoring['readiness'];
   readonly cluster: Cluster | undefined;
   readonly managed: ServerOptions['managed'];
@@ -18,12 +18,12 @@ type Parts = {
   readonly s3: { problem(): string | undefined };
 };
 
-export function reportReadiness(parts: Parts): void {
-  const { readiness, cluster, managed, group, catalog, storage, s3 } = parts;
+export function reportReadiness(deps: Dependencies): void {
+  const { readiness, cluster, managed, group, catalog, storage, s3 } = deps;
   const ofWrites = () => writeProblem(storage);
   const canWrite = () => ofWrites() === undefined;
-  readiness.checkBucket = parts.replication.whyUnwritable;
-  readiness.checkActive = parts.replication.whyNotActive;
+  readiness.checkBucket = deps.replication.whyUnwritable;
+  readiness.checkActive = deps.replication.whyNotActive;
   readiness.serve(
     () => [
       s3.problem(),

@@ -17,7 +17,7 @@ import { guardPaths, type PlaceSettings } from './allowed-directories.ts';
 import { type ConsoleParts, connectConsole } from './connect-console.ts';
 import type { ServerOptions } from './running-server.ts';
 
-type AdminParts = ConsoleParts & {
+type AdminDependencies = ConsoleParts & {
   readonly storage: Pick<Storage, 'registry'>;
   readonly service: AdminService;
   readonly consoleAddress: ConsoleAddress;
@@ -26,8 +26,8 @@ type AdminParts = ConsoleParts & {
 };
 
 /** Returns the URL of the TCP port. */
-export async function serveAdmin(stack: AsyncDisposableStack, parts: AdminParts): Promise<string> {
-  const { service, account, dataKey, storage, sites, monitoring, endpoint, consoleAddress, options } = parts;
+export async function serveAdmin(stack: AsyncDisposableStack, deps: AdminDependencies): Promise<string> {
+  const { service, account, dataKey, storage, sites, monitoring, endpoint, consoleAddress, options } = deps;
   const { log, audit, metrics, runner } = monitoring;
   const { directory, adminListen: listen, trustedProxies = [], adminTls: files = options.tls } = options;
   const calls = metrics.counter('copyset_admin_calls_total', 'Calls of the admin API, by operation and result.');
@@ -80,7 +80,7 @@ function credentialsOf({
   account,
   dataKey,
   storage,
-}: Pick<AdminParts, 'account' | 'dataKey' | 'storage'>): Credentials {
+}: Pick<AdminDependencies, 'account' | 'dataKey' | 'storage'>): Credentials {
   return {
     find: (accessKeyId, options) => {
       const { key: root, accountId } = account.current;

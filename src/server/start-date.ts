@@ -4,14 +4,14 @@ import type { JobRunner } from '../base/jobs/runner.ts';
 import type { Cluster } from '../store/cluster/cluster.ts';
 import { StoreDate, type StoreDateOptions } from '../store/maintenance/store-date.ts';
 
-type Parts = Omit<StoreDateOptions, 'vote'> & {
+type Dependencies = Omit<StoreDateOptions, 'vote'> & {
   readonly runner: JobRunner;
   readonly cluster: Cluster | undefined;
 };
 
 export async function startDate(
   stack: AsyncDisposableStack,
-  { kv, clock, log, cluster, runner }: Parts,
+  { kv, clock, log, cluster, runner }: Dependencies,
   { signal }: CallOptions = {},
 ) {
   await cluster?.refresh({ signal });

@@ -27,12 +27,12 @@ import { replaceRootKey } from './replace-root-key.ts';
 import { findOtherHome, removeEverywhere, requireConfirmed, requireCurrentKeys } from './revoke.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group' | 'admittedNodes'>;
+type Dependencies = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group' | 'admittedNodes'>;
 
 type KeyChange = Parameters<AccessKeyService['setKey']>[0];
 
-export function accessKeyService(parts: Parts): AccessKeyService {
-  const { storage, account, dataKey, group } = parts;
+export function accessKeyService(deps: Dependencies): AccessKeyService {
+  const { storage, account, dataKey, group } = deps;
   const { random, stamps } = storage.context;
   const kv = group.keyCatalog;
   const replacing = new Semaphore('replacements of the root key', 1, 10);
@@ -50,7 +50,7 @@ export function accessKeyService(parts: Parts): AccessKeyService {
       refuseRole(parent);
       refuseLimitsOfChild(parent, input);
       parseKeyPolicy(policy);
-      await requireCurrentKeys(parts, options);
+      await requireCurrentKeys(deps, options);
       const { accessKeyId, secretAccessKey } = givenKey(input, account().key) ?? newAccessKey(random);
       if (input.accessKeyId !== undefined) await refuseTrustedId(kv, accessKeyId, options);
       const box = new SecretBox({ dataKey, rootSecret: account().key.secretAccessKey });
@@ -67,15 +67,15 @@ export function accessKeyService(parts: Parts): AccessKeyService {
       (await listAccessKeys(kv, options)).filter(({ accessKeyId }) => !isRoleId(accessKeyId)).map(statusOf),
     setKey: async (input, options = {}) => {
       refuseRole(input.accessKeyId);
-      return statusOf(await setKey(parts, input, options));
+      return statusOf(await setKey(deps, input, options));
     },
     replaceRootKey: async (input, options = {}) => {
       using _ = await replacing.acquire(1, options);
-      return await replaceRootKey(parts, input, options);
+      return await replaceRootKey(deps, input, options);
     },
     removeKey: async ({ accessKeyId }, options = {}) => {
       refuseRole(accessKeyId);
-      return (await removeEverywhere(parts, accessKeyId, options)).map(statusOf);
+      return (await removeEverywhere(deps, accessKeyId, options)).map(statusOf);
     },
   };
 }
@@ -125,20 +125,20 @@ async function setLimits(kv: Kv, change: KeyChange, options: CallOptions): Promi
 
 /** Outside the group's home, a key can only be disabled. The other sites must confirm what may take access away. */
 export async function setKey(
-  parts: Pick<Parts, 'storage' | 'group'>,
+  deps: Pick<Dependencies, 'storage' | 'group'>,
   input: KeyChange,
   options: CallOptions,
 ): Promise<AccessKeyRecord> {
-  const { storage, group } = parts;
+  const { storage, group } = deps;
   const { accessKeyId, policy, enabled } = input;
   if (policy !== undefined) parseKeyPolicy(policy);
   if (changesLimits(input)) await setLimits(group.keyCatalog, input, options);
-  const home = await findOtherHome(parts, options);
+  const home = await findOtherHome(deps, options);
   const nowMs = storage.context.clock.wallMs();
   if (home !== undefined && policy === undefined && enabled !== undefined) {
-    if (enabled) return await enableHere(parts, { accessKeyId, home }, options);
+    if (enabled) return await enableHere(deps, { accessKeyId, home }, options);
     await group.revokeHere({ accessKeyId }, options);
-    await requireConfirmed(parts, accessKeyId, options);
+    await requireConfirmed(deps, accessKeyId, options);
     return (await findAccessKey(storage.context.kv, accessKeyId, options)).record;
   }
   const change = (old: AccessKeyRecord) => ({
@@ -146,17 +146,17 @@ export async function setKey(
     ...(enabled === undefined ? {} : switchKey(old, { enabled, nowMs })),
   });
   const record = await changeAccessKey(group.keyCatalog, accessKeyId, change, options).catch(async (error: unknown) => {
-    if (isCopysetError(error, 'not_found')) await requireCurrentKeys(parts, options);
+    if (isCopysetError(error, 'not_found')) await requireCurrentKeys(deps, options);
     throw error;
   });
-  if (policy !== undefined || enabled === false) await requireConfirmed(parts, accessKeyId, options);
+  if (policy !== undefined || enabled === false) await requireConfirmed(deps, accessKeyId, options);
   else await group.confirmKeys(options);
   return record;
 }
 
 /** Only a key that is disabled at this site alone can be enabled outside the home. */
 async function enableHere(
-  { storage: { context }, group }: Pick<Parts, 'storage' | 'group'>,
+  { storage: { context }, group }: Pick<Dependencies, 'storage' | 'group'>,
   { accessKeyId, home }: Readonly<Record<'accessKeyId' | 'home', string>>,
   options: CallOptions,
 ): Promise<AccessKeyRecord> {

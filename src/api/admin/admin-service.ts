@@ -78,66 +78,66 @@ import { followRepair } from './wait-for-repair.ts';
 /** A scrub that an operator requests runs without pauses, because the operator is waiting for the result. */
 const fullSpeed = { restWhenBusy: 0, restWhenIdle: 0, maxRestMs: 0 };
 
-export function createAdminService(parts: ServiceParts) {
-  const { storage, jobs } = parts;
+export function createAdminService(deps: ServiceParts) {
+  const { storage, jobs } = deps;
   const follow = (request: JobRequest, work: (job: JobControl) => Promise<void>, options: CallOptions = {}) =>
     jobs.follow(jobs.start(request, work), options);
   const space = new StoredSpace(storage.repair);
   const summaries = { passes: summaryOfPasses(storage.context), uploads: summaryOfParts(storage.context) };
-  parts.cluster?.answerReports(async () => ({
-    ...ownReport(parts),
-    keys: await keyReport(parts),
-    systemDisk: await parts.systemDisk?.(),
+  deps.cluster?.answerReports(async () => ({
+    ...ownReport(deps),
+    keys: await keyReport(deps),
+    systemDisk: await deps.systemDisk?.(),
   }));
   return {
     status: async (_, options = {}) => {
       const reading = withOldCatalog(
-        parts,
-        async () => withJoinedNodes(await storeStatus(parts, { space, ...summaries }, options), parts, options),
+        deps,
+        async () => withJoinedNodes(await storeStatus(deps, { space, ...summaries }, options), deps, options),
         options,
       );
-      return withClocks(await withCatalogDamage(parts, reading, options), parts);
+      return withClocks(await withCatalogDamage(deps, reading, options), deps);
     },
-    ...volumeService(parts),
-    ...nodeService(parts),
-    ...oldCatalogService(parts),
-    ...dateService(parts),
-    ...encryptionService(parts),
+    ...volumeService(deps),
+    ...nodeService(deps),
+    ...oldCatalogService(deps),
+    ...dateService(deps),
+    ...encryptionService(deps),
     healVolume: ({ volume }, options) =>
       follow(
         { kind: 'scrub', unit: 'bytes', ...(volume === undefined ? {} : { volume }) },
-        (job) => scrubAndRepair(parts, { volume }, job),
+        (job) => scrubAndRepair(deps, { volume }, job),
         options,
       ),
     scrub: ({ deep }, options) =>
       follow(
         { kind: 'scrub', unit: 'bytes', ...(deep && { isDeep: true }) },
-        (job) => scrubAndRepair(parts, { deep }, job),
+        (job) => scrubAndRepair(deps, { deep }, job),
         options,
       ),
-    followJob: ({ job }, options) => (job === 'repair' ? followRepair(parts, options) : jobs.follow(job, options)),
-    cachedObject: (input, options) => cachedObject(parts, input, options),
+    followJob: ({ job }, options) => (job === 'repair' ? followRepair(deps, options) : jobs.follow(job, options)),
+    cachedObject: (input, options) => cachedObject(deps, input, options),
     lostObjects: async function* (_, options) {
-      await gatherReports(parts, options);
+      await gatherReports(deps, options);
       for await (const { object } of findLostObjects(storage, options)) yield object;
     },
     objectLocations: (path, options) => objectCopies(storage, path, { ...options, read: false }),
     verifyObject: (path, options) => objectCopies(storage, path, { ...options, read: true }),
-    ...bucketService({ ...parts, prepareCode: (wanted, options) => prepareCodedClass(parts, wanted, options) }),
+    ...bucketService({ ...deps, prepareCode: (wanted, options) => prepareCodedClass(deps, wanted, options) }),
     ...lifecycleService(storage.context),
-    ...localityService(parts),
-    ...sharingService(parts.storage),
-    ...accessKeyService(parts),
-    ...roleService(parts),
-    ...parts.console,
+    ...localityService(deps),
+    ...sharingService(deps.storage),
+    ...accessKeyService(deps),
+    ...roleService(deps),
+    ...deps.console,
     verifyCatalog: (input, options) =>
-      parts.catalog.verifyCatalog?.(input, options) ??
+      deps.catalog.verifyCatalog?.(input, options) ??
       follow(
         { kind: 'catalog-verify', unit: 'records' },
-        async (job) => requireIntact(await parts.catalogScrubber.scrub(job), parts.directory.catalog),
+        async (job) => requireIntact(await deps.catalogScrubber.scrub(job), deps.directory.catalog),
         options,
       ),
-    rebuildCatalog: (input, options) => parts.catalog.rebuildCatalog(input, options),
+    rebuildCatalog: (input, options) => deps.catalog.rebuildCatalog(input, options),
   } satisfies Partial<AdminService>;
 }
 
@@ -149,22 +149,22 @@ type Surveys = {
 };
 
 /** A status needs dozens of reads, and matters most when the catalog is slow. So independent parts run concurrently. */
-async function storeStatus(parts: ServiceParts, surveys: Surveys, options: CallOptions): Promise<StoreStatus> {
-  const { storage, volumeMonitor, catalog } = parts;
-  await parts.cluster?.refresh(options);
+async function storeStatus(deps: ServiceParts, surveys: Surveys, options: CallOptions): Promise<StoreStatus> {
+  const { storage, volumeMonitor, catalog } = deps;
+  await deps.cluster?.refresh(options);
   const [byNode, members, volumes] = await Promise.all([
-    gatherReports(parts, options),
-    parts.voters?.describe(options) ?? parts.cluster?.surveyDatabase(),
+    gatherReports(deps, options),
+    deps.voters?.describe(options) ?? deps.cluster?.surveyDatabase(),
     volumeStatuses(storage, volumeMonitor, storage.registry.all()),
   ]);
-  const reports = [ownReport(parts), ...byNode.values()];
+  const reports = [ownReport(deps), ...byNode.values()];
   const [data, features, { issues: earlyIssues, ...early }, services, unfinished, rootKeyIssues] = await Promise.all([
-    dataHealth(parts, surveys, { volumes, members, byNode, reports }, options),
-    storage.context.buckets.all(options).then((buckets) => joinReports(parts.features, buckets, options)),
-    earlyWarnings(storage, { volumes, own: parts, reports: byNode }, options),
-    serviceHealth(parts, { passes: surveys.passes, reports: byNode }, options),
+    dataHealth(deps, surveys, { volumes, members, byNode, reports }, options),
+    storage.context.buckets.all(options).then((buckets) => joinReports(deps.features, buckets, options)),
+    earlyWarnings(storage, { volumes, own: deps, reports: byNode }, options),
+    serviceHealth(deps, { passes: surveys.passes, reports: byNode }, options),
     uploadsAndLocks(storage, surveys.uploads, options),
-    rootKeyProblems(parts, options),
+    rootKeyProblems(deps, options),
   ]);
   const { measured, buckets, classes, underReplicatedBlocks, repairSummary, isOneDisk, unbalanced } = data;
   const readOnly = catalog.readOnlyIssue() ?? (reports.some((each) => each.isPostgresFull) ? fullPostgres : undefined);
@@ -179,9 +179,9 @@ async function storeStatus(parts: ServiceParts, surveys: Surveys, options: CallO
     readOnly,
     garbageObstacle: reports.find(({ garbageObstacle }) => garbageObstacle !== undefined)?.garbageObstacle,
     backupUrl: features.fields.backups?.url,
-    topology: parts.cluster && currentRelabeling(storage, parts.cluster.nodes).problem,
+    topology: deps.cluster && currentRelabeling(storage, deps.cluster.nodes).problem,
   });
-  const state = readOnly === undefined ? parts.serving() : 'read-only';
+  const state = readOnly === undefined ? deps.serving() : 'read-only';
   const facts = { ...measured, underReplicatedBlocks, repairSummary, state, classes };
   const copies = possibleCopies(storage, classes);
   const status = {
@@ -196,31 +196,31 @@ async function storeStatus(parts: ServiceParts, surveys: Surveys, options: CallO
       sharesOneDisk: isOneDisk,
       dependsOnOneNode: dependsOnOneNode(storage, classes),
     }),
-    ...parts.identity,
+    ...deps.identity,
     copies: storage.context.bucketDefaults.copies,
     writeQuorum: storage.context.bucketDefaults.writeQuorum,
-    accountId: parts.account().accountId,
+    accountId: deps.account().accountId,
     ...features.fields,
     ...facts,
     ...early,
     ...services.fields,
-    endpoint: parts.endpoint(),
-    front: parts.front(),
+    endpoint: deps.endpoint(),
+    front: deps.front(),
     ...unfinished,
-    jobs: siteJobs(parts, reports),
+    jobs: siteJobs(deps, reports),
     memory: memoryOfServers(reports, measured),
     teams: busiestTeams(reports.flatMap(({ teams = [] }) => teams)),
   };
   const ofServices = [...shortageIssues(reports), ...services.issues, ...rootKeyIssues];
   const ofSite = [
-    ...siteIssues(parts, status, byNode),
+    ...siteIssues(deps, status, byNode),
     ...memoryIssues(status.memory),
-    ...allAuditIssues(parts, byNode),
-    ...settingsIssues([[parts.cluster?.name ?? '', parts], ...byNode]),
+    ...allAuditIssues(deps, byNode),
+    ...settingsIssues([[deps.cluster?.name ?? '', deps], ...byNode]),
   ];
   const issues = [...storeIssues, ...unbalanced, ...ofSite, ...earlyIssues, ...features.issues, ...ofServices];
-  const explained = withSystemDisks(issues, await allSystemDiskIssues(parts, byNode, options));
-  return explainUnopened(withIssues(status, explained), await findUnopened(parts, reports, options));
+  const explained = withSystemDisks(issues, await allSystemDiskIssues(deps, byNode, options));
+  return explainUnopened(withIssues(status, explained), await findUnopened(deps, reports, options));
 }
 
 type DataSources = Pick<SiteFacts, 'volumes' | 'members'> & {
@@ -231,18 +231,18 @@ type DataSources = Pick<SiteFacts, 'volumes' | 'members'> & {
 };
 
 /** Reads the part of `status` about the stored blocks, and the failures that they survive. */
-async function dataHealth(parts: ServiceParts, { space }: Surveys, sources: DataSources, options: CallOptions) {
-  const { losses } = parts;
-  const { storage } = parts;
+async function dataHealth(deps: ServiceParts, { space }: Surveys, sources: DataSources, options: CallOptions) {
+  const { losses } = deps;
+  const { storage } = deps;
   const { volumes, members, byNode } = sources;
-  const question = currentQuestion(parts, byNode, await summarizeHoldings(storage, options));
+  const question = currentQuestion(deps, byNode, await summarizeHoldings(storage, options));
   const { holdings } = question;
   const [underReplicatedBlocks, catalog, buckets, lost, site] = await Promise.all([
     countShortBlocks(storage, holdings, sources, options),
-    parts.catalog.status(),
+    deps.catalog.status(),
     storage.context.buckets.all(options),
     losses.current({ ...options, holdings }),
-    siteStatus(parts, { volumes, members, question, reports: byNode }, options),
+    siteStatus(deps, { volumes, members, question, reports: byNode }, options),
   ]);
   const measured = { lost, volumes, catalog: withJournalSurvival(catalog, volumes), ...site };
   const isOneDisk = sharesOneDisk(volumes, site);
@@ -261,16 +261,16 @@ type HealthSources = {
 };
 
 /** The part of `status` about lifecycle rules, encryption and cache tiers. */
-async function serviceHealth(parts: ServiceParts, { passes, reports }: HealthSources, options: CallOptions) {
-  const lifecycle = await lifecycleHealth({ ...parts.storage.context, clock: parts.date.steady }, passes, options);
-  const encryption = await encryptionStatus(parts, options);
-  const cacheTiers = await Promise.all(parts.tiers.map(checkTier));
+async function serviceHealth(deps: ServiceParts, { passes, reports }: HealthSources, options: CallOptions) {
+  const lifecycle = await lifecycleHealth({ ...deps.storage.context, clock: deps.date.steady }, passes, options);
+  const encryption = await encryptionStatus(deps, options);
+  const cacheTiers = await Promise.all(deps.tiers.map(checkTier));
   return {
     fields: { encryption, lifecycle: lifecycle.statuses, cacheTiers },
     issues: [
-      ...encryptionProblems(encryption, parts.cluster?.name, reports),
+      ...encryptionProblems(encryption, deps.cluster?.name, reports),
       ...lifecycle.issues,
-      ...parts.tiers.flatMap(tierWarnings),
+      ...deps.tiers.flatMap(tierWarnings),
     ],
   };
 }
@@ -313,37 +313,37 @@ type SiteFacts = {
 };
 
 async function siteStatus(
-  parts: ServiceParts,
+  deps: ServiceParts,
   { volumes, members, question, reports }: SiteFacts,
   options: CallOptions,
 ): Promise<SiteStatus | undefined> {
-  const { cluster, storage } = parts;
+  const { cluster, storage } = deps;
   if (cluster === undefined) return undefined;
-  const nodes = nodeStatuses(cluster, reports, volumes, parts.admittedNodes?.());
+  const nodes = nodeStatuses(cluster, reports, volumes, deps.admittedNodes?.());
   const isRebalancing = question.holdings.layouts.some(({ moving }) => moving.size > 0);
   const database =
     members &&
     (await locateMembers(members, {
       name: cluster.name,
       nodes: cluster.nodes,
-      reports: withOwnReport(parts, reports),
+      reports: withOwnReport(deps, reports),
     }));
   const survives = withCatalog(await siteSurvival(storage, question, options), { database, nodes });
   return { node: cluster.name, nodes, database, survives, isRebalancing };
 }
 
 function siteIssues(
-  parts: ServiceParts,
+  deps: ServiceParts,
   { database, volumes, endpoint, nodes = [] }: Pick<StoreStatus, 'database' | 'volumes' | 'endpoint' | 'nodes'>,
   reports: ReadonlyMap<string, NodeReport>,
 ): Issue[] {
-  if (parts.cluster === undefined) return jobIssues(parts.failingJobs());
-  const all = withOwnReport(parts, reports);
+  if (deps.cluster === undefined) return jobIssues(deps.failingJobs());
+  const all = withOwnReport(deps, reports);
   const failing = [...all].flatMap(([node, { failingJobs = [] }]) => failingJobs.map((job) => ({ ...job, node })));
   const addresses = nodes.map(({ address }) => address);
   return [
     ...(database === undefined ? [] : databaseIssues(database)),
-    ...plainTrafficIssues({ ...parts, hasOwnEtcd: database?.managed !== undefined }, endpoint, addresses),
+    ...plainTrafficIssues({ ...deps, hasOwnEtcd: database?.managed !== undefined }, endpoint, addresses),
     ...clonedNodes(all, volumes),
     ...jobIssues(failing),
   ];
@@ -364,18 +364,18 @@ async function missedBlocks(storage: Storage, volumes: readonly VolumeStatus[], 
 
 type ScrubRequest = { readonly volume?: string | undefined; readonly deep?: boolean | undefined };
 
-async function scrubAndRepair(parts: ServiceParts, { volume, deep }: ScrubRequest, job: JobControl): Promise<void> {
-  const only = volume === undefined ? undefined : findRegistered(parts.storage, volume).entry.id;
+async function scrubAndRepair(deps: ServiceParts, { volume, deep }: ScrubRequest, job: JobControl): Promise<void> {
+  const only = volume === undefined ? undefined : findRegistered(deps.storage, volume).entry.id;
   const uncounted = { ...job, expect: () => undefined, advance: () => undefined };
-  const verification = only === undefined ? await parts.catalogScrubber.scrub(uncounted) : undefined;
-  const journals = only === undefined ? parts.scrubJournals(uncounted) : undefined;
-  await Promise.all([journals, scrub(parts.storage, fullSpeed, { ...job, only, deep })]);
-  await repairAll(parts.storage, uncounted);
+  const verification = only === undefined ? await deps.catalogScrubber.scrub(uncounted) : undefined;
+  const journals = only === undefined ? deps.scrubJournals(uncounted) : undefined;
+  await Promise.all([journals, scrub(deps.storage, fullSpeed, { ...job, only, deep })]);
+  await repairAll(deps.storage, uncounted);
   // A member that a majority has outvoted is only a finding, like a copy that can be repaired.
-  if (verification?.problems[0] !== undefined) requireIntact(verification, parts.directory.catalog);
-  if (only === undefined) for (const feature of parts.features) await feature.scrub?.(uncounted);
-  await gatherReports(parts, job);
-  const lost = await countLost(parts.storage, uncounted);
+  if (verification?.problems[0] !== undefined) requireIntact(verification, deps.directory.catalog);
+  if (only === undefined) for (const feature of deps.features) await feature.scrub?.(uncounted);
+  await gatherReports(deps, job);
+  const lost = await countLost(deps.storage, uncounted);
   if (lost.objects === 0) return;
   const advice =
     '`copyset object lost` lists them. Reconnect missing volumes, ' +

@@ -30,7 +30,7 @@ import type { prepareCodedClass } from './coded-classes.ts';
 import { whyOverfilled } from './conversion-space.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-export type PlacementParts = Pick<ServiceParts, 'storage' | 'jobs'> & {
+export type PlacementDependencies = Pick<ServiceParts, 'storage' | 'jobs'> & {
   readonly prepareCode: (wanted: CodedClass, options: CallOptions) => ReturnType<typeof prepareCodedClass>;
 };
 
@@ -41,11 +41,11 @@ export function printPlacement({ coded, rule }: ClassLayout): string {
 
 /** Checks that the volumes can hold a new bucket. For a coded bucket, it finds or creates the class. */
 export async function prepareNewBucket(
-  parts: PlacementParts,
+  deps: PlacementDependencies,
   request: NewBucket,
   options: CallOptions = {},
 ): Promise<UsableSpace & { readonly classId?: number }> {
-  const { storage } = parts;
+  const { storage } = deps;
   const { bucket, copies = 1 } = request;
   const code = requestedCode(request);
   if (code === undefined) {
@@ -59,7 +59,7 @@ export async function prepareNewBucket(
       details: { hint: `${cmd`copyset bucket placement ${bucket} --erasure ${printCode(code)}`} converts it` },
     });
   refuseReservedName(bucket);
-  return parts.prepareCode({ code }, options);
+  return deps.prepareCode({ code }, options);
 }
 
 function requestedCode({ erasure, copies, writeQuorum }: NewBucket): ErasureCode | undefined {
@@ -73,14 +73,14 @@ function requestedCode({ erasure, copies, writeQuorum }: NewBucket): ErasureCode
  * reports on the objects that are still being moved.
  */
 export async function* changePlacement(
-  parts: PlacementParts,
+  deps: PlacementDependencies,
   request: NewPlacement,
   options: CallOptions,
 ): AsyncGenerator<PlacementProgress> {
-  const { storage, jobs } = parts;
+  const { storage, jobs } = deps;
   const { kv, stamps } = storage.context;
   const { record } = await findBucket(kv, request.bucket, options);
-  const { usableBytes, ...placement } = await prepareClass(parts, record, request, options);
+  const { usableBytes, ...placement } = await prepareClass(deps, record, request, options);
   await storage.layouts.refresh(classOf(placement), options);
   const choice = request.copies === undefined ? {} : { hasChosenCopies: true };
   const change = { placement: { ...placement, ...choice }, stamp: stamps.next().stamp };
@@ -92,12 +92,12 @@ export async function* changePlacement(
 }
 
 async function prepareClass(
-  parts: PlacementParts,
+  deps: PlacementDependencies,
   bucket: BucketRecord,
   request: NewPlacement,
   options: CallOptions,
 ): Promise<BucketPlacement & UsableSpace> {
-  const { storage } = parts;
+  const { storage } = deps;
   const code = requestedCode(request) ?? (request.copies === undefined ? codeOfClass(classOf(bucket)) : undefined);
   const placement = request.placement ?? printPlacement(await storage.layouts.current(classOf(bucket), options));
   if (code !== undefined) {
@@ -108,7 +108,7 @@ async function prepareClass(
     if (data === code.data && parity === code.parity && coded?.kind === kind) return codedPlacement(current);
     const wanted = { classId: codedClassId(code), copies: fragmentCount(code), coded: { kind } };
     if (request.force !== true) await refuseRisks(storage, bucket, wanted, options);
-    const { classId, usableBytes } = await parts.prepareCode({ code, kind }, options);
+    const { classId, usableBytes } = await deps.prepareCode({ code, kind }, options);
     return { ...codedPlacement(classId), usableBytes };
   }
   const { copies = bucket.copies } = request;

@@ -17,7 +17,7 @@ import type { Storage } from '../../store/startup/storage.ts';
 import {
   changePlacement,
   describeLostQuorum,
-  type PlacementParts,
+  type PlacementDependencies,
   prepareNewBucket,
   printPlacement,
 } from './bucket-placement.ts';
@@ -33,10 +33,10 @@ const bucketsAtOnce = 16;
  * takes a fraction of a second.
  */
 export function bucketService(
-  parts: PlacementParts & Pick<ServiceParts, 'store' | 'mirroredBucket'>,
+  deps: PlacementDependencies & Pick<ServiceParts, 'store' | 'mirroredBucket'>,
   { maxCountedVersions = 100_000 } = {},
 ): BucketService {
-  const { storage, store, mirroredBucket } = parts;
+  const { storage, store, mirroredBucket } = deps;
   const { kv } = storage.context;
   const sizes = new BucketSizes(storage);
   const statusOf = async (
@@ -58,7 +58,7 @@ export function bucketService(
   return {
     createBucket: async (request, options) => {
       const { bucket, expireDays, erasure: _, ...set } = request;
-      const { classId, usableBytes } = await prepareNewBucket(parts, request, options);
+      const { classId, usableBytes } = await prepareNewBucket(deps, request, options);
       const lifecycle = expireDays === undefined ? undefined : expiringAfter(expireDays);
       await store.createBucket(bucket, { ...options, lifecycle, classId, set: withoutUndefined(set) });
       return { ...(await read(bucket, options)), usableBytes };
@@ -85,11 +85,11 @@ export function bucketService(
       else await store.changeBucket(bucket, change, options);
       return read(bucket, options);
     },
-    placeBucket: (input, options = {}) => changePlacement(parts, input, options),
+    placeBucket: (input, options = {}) => changePlacement(deps, input, options),
     setQuota: async ({ bucket, bytes }, options) => {
       if (bytes !== undefined && !(Number.isSafeInteger(bytes) && bytes >= 0))
         throw new CopysetError('request.invalid', `A quota is a whole number of bytes, not ${bytes}`);
-      await changeQuota({ context: storage.context, jobs: parts.jobs, store }, { bucket, bytes }, options);
+      await changeQuota({ context: storage.context, jobs: deps.jobs, store }, { bucket, bytes }, options);
       return read(bucket, options);
     },
     listHubNamespaces: async ({ bucket }, options) =>

@@ -14,7 +14,7 @@ import type { Storage } from '../../store/startup/storage.ts';
 
 type CacheAction = 'check' | 'load' | 'pin' | 'evict';
 
-export type CachingParts = { readonly storage: Storage; readonly tiers: readonly CacheTier[] };
+export type CachingDependencies = { readonly storage: Storage; readonly tiers: readonly CacheTier[] };
 
 const actions: readonly string[] = ['check', 'load', 'pin', 'evict'] satisfies CacheAction[];
 const bounds = { atOnce: 4, maxBytes: 32 * 2 ** 20, bytesOf: ({ ref }: PlacedRef) => ref.bytes };
@@ -27,7 +27,7 @@ type TierState = { readonly tier: CacheTier; bytes: number; cachedBytes: number;
  * continues on the others.
  */
 export async function cachedObject(
-  { storage: { context }, tiers }: CachingParts,
+  { storage: { context }, tiers }: CachingDependencies,
   { bucket, key, action }: ObjectPath & { readonly action: string },
   options: CallOptions = {},
 ): Promise<readonly CachedBytes[]> {

@@ -41,10 +41,10 @@ export async function keyReport({ storage }: ServiceParts): Promise<KeyReport> {
   return { currentKey: keys.find(({ state }) => state === 'current')?.id, ids: keys.map(({ id }) => id), failures };
 }
 
-export async function encryptionStatus(parts: ServiceParts, options: CallOptions): Promise<EncryptionStatus> {
-  const { kv, keys } = parts.storage.context;
+export async function encryptionStatus(deps: ServiceParts, options: CallOptions): Promise<EncryptionStatus> {
+  const { kv, keys } = deps.storage.context;
   const neededKeys = await readUsedKeys(kv, options);
-  const { ids, ...own } = await keyReport(parts);
+  const { ids, ...own } = await keyReport(deps);
   const missingKeys = neededKeys.filter((id) => !ids.includes(id));
   return { ...own, neededKeys, missingKeys, keyService: keys?.service?.url };
 }

@@ -14,11 +14,11 @@ const timeoutMs = 10_000;
  * they are, so the caller should ask again.
  */
 export async function giveUpGoneDisks(
-  parts: ServiceParts,
+  deps: ServiceParts,
   volumes: readonly RegisteredVolume[],
   call: CallOptions,
 ): Promise<VolumeId[]> {
-  const { cluster, storage } = parts;
+  const { cluster, storage } = deps;
   using limit = deadline(storage.repair.clock, timeoutMs, 'giving up disks that are gone', call);
   const byNode = Map.groupBy(
     volumes.filter(({ entry }) => !isUrl(entry.path)),
@@ -26,7 +26,7 @@ export async function giveUpGoneDisks(
   );
   const ask = async ([node, disks]: [string | undefined, RegisteredVolume[]]) => {
     const ids = disks.map(({ entry }) => entry.id);
-    if (cluster === undefined || node === undefined) return giveUpOwnDisks(parts, ids, limit);
+    if (cluster === undefined || node === undefined) return giveUpOwnDisks(deps, ids, limit);
     const isUp = cluster.nodes.some(({ name, isLive }) => name === node && isLive);
     return isUp ? cluster.disksOf(node).giveUpGone(ids, limit) : [];
   };

@@ -11,13 +11,13 @@ import { nodeWithoutLease } from './site-status.ts';
 
 export async function withJoinedNodes(
   status: StoreStatus,
-  parts: ServiceParts,
+  deps: ServiceParts,
   call: CallOptions,
 ): Promise<StoreStatus> {
-  if (parts.voters === undefined) return status;
+  if (deps.voters === undefined) return status;
   const { nodes = [], volumes } = status;
   const states = new Map(nodes.map(({ name, state }) => [name, state]));
-  const record = await findSiteRecord(parts.storage.repair.kv, call);
+  const record = await findSiteRecord(deps.storage.repair.kv, call);
   const waiting = (record?.nodes ?? []).filter(({ name, awaitsStart }) => {
     // A machine may also have joined under the name of a node that is down.
     if (states.has(name)) return awaitsStart && states.get(name) === 'down';

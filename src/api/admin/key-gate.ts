@@ -38,20 +38,20 @@ const remembered = { idsPerScope: 1_000, scopes: 100 };
 
 export function keyGate(options: KeyGateOptions): Gate {
   const proxies = new TrustedProxies(options.trustedProxies);
-  const parts = { ...options, authenticator: new Authenticator(options), used: new RecentIds(remembered) };
+  const deps = { ...options, authenticator: new Authenticator(options), used: new RecentIds(remembered) };
   return ({ method = '', url: target = '', rawHeaders, socket }: IncomingMessage) => {
     const head = { method, target, headers: new HeaderFields(rawHeaders) };
     const client = proxies.clientOf(peerOf(socket), head.headers);
     const caller = {
       who: unverifiedAccessKeyId(head) ?? 'anonymous',
       source: client.address,
-      authenticate: (call: CallOptions) => authenticate(parts, { head, client, caller }, call),
+      authenticate: (call: CallOptions) => authenticate(deps, { head, client, caller }, call),
     };
     return caller;
   };
 }
 
-type Parts = KeyGateOptions & {
+type Dependencies = KeyGateOptions & {
   readonly authenticator: Authenticator;
   /** The signatures of the latest changes, by access key id. */
   readonly used: RecentIds;
@@ -60,7 +60,7 @@ type Parts = KeyGateOptions & {
 type Request = { readonly head: RequestHead; readonly client: Client; readonly caller: { who: string } };
 
 async function authenticate(
-  parts: Parts,
+  deps: Dependencies,
   { head, client, caller }: Request,
   options: CallOptions,
 ): Promise<Authenticated> {
@@ -72,7 +72,7 @@ async function authenticate(
   if (!client.isSecure && !isLoopback(client.address))
     throw denied('Calls from other machines need TLS', 'give the server admin-tls-cert and admin-tls-key');
   if (head.target.includes('?')) throw denied('The admin API accepts no query', 'sign in the Authorization header');
-  const sender = await parts.authenticator.authenticate({ head, query: new Map() }, options).catch(hideInternals);
+  const sender = await deps.authenticator.authenticate({ head, query: new Map() }, options).catch(hideInternals);
   const { identity, mode, seed } = sender;
   if (identity.kind === 'anonymous' || seed === undefined)
     throw denied('The admin API needs an access key', 'sign the request with Signature Version 4');
@@ -82,14 +82,14 @@ async function authenticate(
     throw denied('The Authorization header is ambiguous', 'begin it with the Credential');
   caller.who = identity.accessKeyId;
   assignRequestTo(teamOf(identity).team);
-  const circumstances = { client, nowMs: parts.clock.wallMs(), accountId: parts.accountId() };
+  const circumstances = { client, nowMs: deps.clock.wallMs(), accountId: deps.accountId() };
   const context = contextOf({ ...sender, ...circumstances, steps: new StepBudget() }, {});
-  const rights = rightsOf({ ...parts, identity, context });
+  const rights = rightsOf({ ...deps, identity, context });
   const authorize: Authorize = async (call, callOptions) => {
     if (call.bodySha256 !== mode.sha256)
       throw new CopysetError('request.digest_mismatch', 'The body does not match x-amz-content-sha256');
     const input = await rights.authorize(call, callOptions);
-    if (operations[call.name].changes) useOnce(parts.used, identity.accessKeyId, seed.signature);
+    if (operations[call.name].changes) useOnce(deps.used, identity.accessKeyId, seed.signature);
     return input;
   };
   return { ...rights, authorize };

@@ -23,8 +23,8 @@ test('a page ends after many blocks, also if the objects are small', async () =>
   await context.kv.commit({
     put: copies.map((copy) => ({ key: versionKey(id, copy), value: versionCodec.encode(copy) })),
   });
-  const parts = { storage: { ...storage, layouts: new Layouts(context.kv) }, endpoint: () => 'http://store' };
-  const service = localityService(parts as unknown as ServiceParts);
+  const deps = { storage: { ...storage, layouts: new Layouts(context.kv) }, endpoint: () => 'http://store' };
+  const service = localityService(deps as unknown as ServiceParts);
   const first = await service.locateObjects({ bucket: 'models', prefix: '' });
   const second = await service.locateObjects({ bucket: 'models', prefix: '', after: first.next });
   expect([first.objects.length, second.objects.length, second.next]).toEqual([72, 8, undefined]);

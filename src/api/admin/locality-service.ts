@@ -40,15 +40,15 @@ const manifestsAtOnce = 8;
 /** A store on one machine has no node name. */
 const onlyNode = 'server';
 
-export function localityService(parts: ServiceParts): LocalityService {
-  const { storage } = parts;
+export function localityService(deps: ServiceParts): LocalityService {
+  const { storage } = deps;
   return {
     async locateObjects(query, options = {}) {
       const { kv } = storage.context;
       const { record: bucket } = await findBucket(kv, query.bucket, options);
       const { sites, sitesWith } = await readSites(kv, bucket, options);
       const { versions, next } = await readPage(kv, bucket, query, options);
-      const nodes = servingNodes(parts);
+      const nodes = servingNodes(deps);
       const holders = new Holders(storage, nodes);
       const locate = async (version: Scanned<VersionRecord>) => {
         const { key, bytes } = version.record;

@@ -17,17 +17,17 @@ import { quorumFor } from './bucket-placement.ts';
 import { staysHalfEmpty } from './conversion-space.ts';
 import type { Feature, Host } from './feature.ts';
 
-type Parts = Pick<Host, 'storage' | 'store' | 'runner' | 'log'>;
+type Dependencies = Pick<Host, 'storage' | 'store' | 'runner' | 'log'>;
 
 const roundPauseMs = 5_000;
 const firstRetryMs = 60_000;
 /** Each conversion is a job of its own, and the estimate of the space for a bucket includes all of them. */
 const maxConversions = 16;
 
-export function startMoreCopies(parts: Parts): Feature {
-  const { store, runner } = parts;
+export function startMoreCopies(deps: Dependencies): Feature {
+  const { store, runner } = deps;
   if (store.copiesSource === 'domains') {
-    const raiser = new CopyRaiser(parts);
+    const raiser = new CopyRaiser(deps);
     const rules = {
       on: 'coordinator',
       withOldCatalog: 'pause',
@@ -37,13 +37,13 @@ export function startMoreCopies(parts: Parts): Feature {
     runner.every('search for too few copies', rules, (call) => raiser.round(call));
   }
   const report = async (_: unknown, call: CallOptions) => {
-    const { wanted, buckets } = await findShortfall(parts, call);
-    return { fields: {}, issues: [...ofDefault(parts), ...ofBuckets(parts, buckets, wanted)] };
+    const { wanted, buckets } = await findShortfall(deps, call);
+    return { fields: {}, issues: [...ofDefault(deps), ...ofBuckets(deps, buckets, wanted)] };
   };
   return { service: {}, report };
 }
 
-function activeVolumes({ storage }: Parts): VolumeEntry[] {
+function activeVolumes({ storage }: Dependencies): VolumeEntry[] {
   return storage.registry.all().flatMap(({ entry }) => (entry.state === 'active' ? entry : []));
 }
 
@@ -51,10 +51,10 @@ const mayHaveTooFew = (bucket: BucketRecord) =>
   bucket.hasChosenCopies !== true && !isCodedClass(classOf(bucket)) && bucket.copies < usualCopies;
 
 /** Finds the buckets whose number of copies nobody has chosen, and is lower than the volumes allow. */
-async function findShortfall(parts: Parts, call: CallOptions) {
-  const { storage, store } = parts;
+async function findShortfall(deps: Dependencies, call: CallOptions) {
+  const { storage, store } = deps;
   const { copiesSource, bucketDefaults } = storage.context;
-  const possible = copiesFor(activeVolumes(parts));
+  const possible = copiesFor(activeVolumes(deps));
   const wanted = copiesSource === 'chosen' ? Math.min(bucketDefaults.copies, possible) : possible;
   // Earlier releases recorded no choice, but a number other than the store's can only have come from one.
   const isDefault = ({ copies }: BucketRecord) => store.copiesSource === 'domains' || copies === store.copies;
@@ -63,8 +63,8 @@ async function findShortfall(parts: Parts, call: CallOptions) {
 }
 
 /** Copies in a storage engine cost money and time, and its free space is often unknown. */
-function hasEngines(parts: Parts): boolean {
-  return activeVolumes(parts).some(({ path }) => isUrl(path));
+function hasEngines(deps: Dependencies): boolean {
+  return activeVolumes(deps).some(({ path }) => isUrl(path));
 }
 
 function hasRule(bucket: BucketRecord): boolean {
@@ -72,21 +72,21 @@ function hasRule(bucket: BucketRecord): boolean {
 }
 
 class CopyRaiser {
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   /** The buckets that did not fit. Finding that out reads all their records, so the pauses between attempts grow. */
   #tooLarge = { buckets: new Set<BucketId>(), epoch: 0, untilMs: 0, pauseMs: 0 };
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
   async round(call: CallOptions): Promise<void> {
-    const { storage, log } = this.#parts;
+    const { storage, log } = this.#deps;
     const { kv, stamps } = storage.context;
-    if (hasEngines(this.#parts)) return;
-    const { wanted: copies, buckets } = await findShortfall(this.#parts, call);
+    if (hasEngines(this.#deps)) return;
+    const { wanted: copies, buckets } = await findShortfall(this.#deps, call);
     if (buckets.length === 0) return;
-    if (activeVolumes(this.#parts).some(({ id }) => !storage.registry.isAvailable(id))) return;
+    if (activeVolumes(this.#deps).some(({ id }) => !storage.registry.isAvailable(id))) return;
     // The free space of a disk says little while blocks are moving to it.
     if ((await storage.layouts.refreshAll(call)).some(({ moving }) => moving.size > 0)) return;
     const layout = await storage.layouts.current(copies, call);
@@ -115,7 +115,7 @@ class CopyRaiser {
   }
 
   #knownAsTooLarge(epoch: number): Set<BucketId> {
-    const nowMs = this.#parts.storage.repair.clock.monotonicMs();
+    const nowMs = this.#deps.storage.repair.clock.monotonicMs();
     const known = this.#tooLarge;
     if (epoch === known.epoch && nowMs < known.untilMs) return known.buckets;
     const pauseMs = epoch === known.epoch ? Math.min(2 * known.pauseMs, hourMs) : firstRetryMs;
@@ -126,10 +126,10 @@ class CopyRaiser {
 
 const printCopies = (copies: number) => counted(copies, 'copy', 'copies');
 
-function ofDefault(parts: Parts): Issue[] {
-  const { copiesSource, bucketDefaults } = parts.storage.context;
+function ofDefault(deps: Dependencies): Issue[] {
+  const { copiesSource, bucketDefaults } = deps.storage.context;
   const { copies } = bucketDefaults;
-  const possible = copiesFor(activeVolumes(parts));
+  const possible = copiesFor(activeVolumes(deps));
   if (copiesSource !== 'fixed' || copies >= possible) return [];
   const message =
     `New buckets get ${printCopies(copies)}, although there are failure domains for ${possible}. Set the option ` +
@@ -137,11 +137,11 @@ function ofDefault(parts: Parts): Issue[] {
   return [issue('bucket.few_copies', {}, message)];
 }
 
-function ofBuckets(parts: Parts, buckets: readonly BucketRecord[], wanted: number): Issue[] {
+function ofBuckets(deps: Dependencies, buckets: readonly BucketRecord[], wanted: number): Issue[] {
   const [first, ...others] = buckets;
   if (first === undefined) return [];
   const { name, copies } = first;
-  const rises = parts.store.copiesSource === 'domains' && !hasEngines(parts) && !hasRule(first);
+  const rises = deps.store.copiesSource === 'domains' && !hasEngines(deps) && !hasRule(first);
   return [
     issue(
       'bucket.few_copies',

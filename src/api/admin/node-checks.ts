@@ -60,27 +60,27 @@ export function clusterOf({ cluster }: ServiceParts): Cluster {
   throw refusal('This store runs on one machine and has no nodes. `copyset volume` manages its disks.');
 }
 
-export function findNode(parts: ServiceParts, name: string): FoundNode {
-  const { nodes } = clusterOf(parts);
-  const [record, disks] = [nodes.find((node) => node.name === name), disksByNode(parts.storage.registry).get(name)];
-  const isAdmitted = parts.admittedNodes?.().some((node) => node.name === name) === true;
+export function findNode(deps: ServiceParts, name: string): FoundNode {
+  const { nodes } = clusterOf(deps);
+  const [record, disks] = [nodes.find((node) => node.name === name), disksByNode(deps.storage.registry).get(name)];
+  const isAdmitted = deps.admittedNodes?.().some((node) => node.name === name) === true;
   if (record !== undefined || disks !== undefined || isAdmitted) return { name, record, disks: disks ?? [] };
   const known = nodes.map((node) => node.name).join(', ');
   throw new CopysetError('not_found', `There is no node ${name}. The nodes of this site are ${known}.`);
 }
 
-export function hasDisksUp(parts: ServiceParts, node: string): boolean {
-  const { registry } = parts.storage;
-  return findNode(parts, node).disks.some(({ entry }) => entry.state === 'active' && registry.isAvailable(entry.id));
+export function hasDisksUp(deps: ServiceParts, node: string): boolean {
+  const { registry } = deps.storage;
+  return findNode(deps, node).disks.some(({ entry }) => entry.state === 'active' && registry.isAvailable(entry.id));
 }
 
-export async function findDatabase(parts: ServiceParts, call: CallOptions): Promise<CatalogDatabase | undefined> {
-  const cluster = clusterOf(parts);
-  const surveying = parts.voters?.describe(call) ?? cluster.surveyDatabase();
-  const [members, reports] = await Promise.all([surveying, gatherReports(parts, call)]);
+export async function findDatabase(deps: ServiceParts, call: CallOptions): Promise<CatalogDatabase | undefined> {
+  const cluster = clusterOf(deps);
+  const surveying = deps.voters?.describe(call) ?? cluster.surveyDatabase();
+  const [members, reports] = await Promise.all([surveying, gatherReports(deps, call)]);
   return (
     members &&
-    locateMembers(members, { name: cluster.name, nodes: cluster.nodes, reports: withOwnReport(parts, reports) })
+    locateMembers(members, { name: cluster.name, nodes: cluster.nodes, reports: withOwnReport(deps, reports) })
   );
 }
 
@@ -107,35 +107,35 @@ export function whyCatalogNeeds(
 }
 
 /** A node is drained or replaced so that its machine can be switched off. */
-async function catalogRefusal(parts: ServiceParts, { node, by, undo, force }: NodeChange, call: CallOptions) {
-  if (force === true || undo === true || by === node || findNode(parts, node).record?.isLive !== true) return undefined;
-  if (parts.voters !== undefined) {
-    const need = await parts.voters.whyNeeded(node, call);
+async function catalogRefusal(deps: ServiceParts, { node, by, undo, force }: NodeChange, call: CallOptions) {
+  if (force === true || undo === true || by === node || findNode(deps, node).record?.isLive !== true) return undefined;
+  if (deps.voters !== undefined) {
+    const need = await deps.voters.whyNeeded(node, call);
     return need && `${need} To continue anyway, add --force.`;
   }
-  const inMaintenance = clusterOf(parts).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
-  return whyCatalogNeeds(node, await findDatabase(parts, call), [node, ...inMaintenance]);
+  const inMaintenance = clusterOf(deps).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
+  return whyCatalogNeeds(node, await findDatabase(deps, call), [node, ...inMaintenance]);
 }
 
 export async function checkNodeChange(
-  parts: ServiceParts,
+  deps: ServiceParts,
   change: NodeChange,
   call: CallOptions,
 ): Promise<CheckedChange> {
-  const { storage, volumeMonitor } = parts;
-  await clusterOf(parts).refresh(call);
+  const { storage, volumeMonitor } = deps;
+  await clusterOf(deps).refresh(call);
   await volumeMonitor.round(call.signal ?? new AbortController().signal);
-  if (!parts.admittedNodes?.().some(({ name }) => name === change.node)) await parts.refreshAdmittedNodes?.(call);
-  const found = findNode(parts, change.node);
-  const disks = affectedDisks(parts, change, found);
-  const ofCatalog = await catalogRefusal(parts, change, call);
+  if (!deps.admittedNodes?.().some(({ name }) => name === change.node)) await deps.refreshAdmittedNodes?.(call);
+  const found = findNode(deps, change.node);
+  const disks = affectedDisks(deps, change, found);
+  const ofCatalog = await catalogRefusal(deps, change, call);
   const ids = disks.map(({ entry }) => entry.id);
   const classes = await classesInUse(storage, call);
   const volumes = storage.registry.all().map(({ entry }) => entry);
   const holdings = await readHoldings(storage, call);
   const placed = { volumes, layouts: holdings.layouts };
   refuseLastCopies(storage, { node: found.name, ids, classes }, holdings);
-  if (ids.some((id) => !storage.registry.isAvailable(id))) await refuseWhileDataIsMissing(parts, found.name, call);
+  if (ids.some((id) => !storage.registry.isAvailable(id))) await refuseWhileDataIsMissing(deps, found.name, call);
   const plan = await planRemoval(storage, ids, { ...call, returns: change.undo });
   // Giving up disks that have failed takes nothing away.
   const mayWeaken = change.undo !== true && ids.some((id) => storage.registry.isAvailable(id));
@@ -152,7 +152,7 @@ export async function checkNodeChange(
       refuseTooFew(storage, change, { copies, ids: usable });
     }
     // The data of a node with new disks goes to those disks, which the plan does not know yet.
-    if (plan.overfull.length > 0 && (change.by !== change.node || hasDisksUp(parts, change.node)))
+    if (plan.overfull.length > 0 && (change.by !== change.node || hasDisksUp(deps, change.node)))
       throw refusal(
         `${counted(plan.overfull.length, 'volume lacks', 'volumes lack')} the space for the data of node ` +
           `${found.name}. Add a node or delete data first.`,
@@ -165,13 +165,13 @@ export async function checkNodeChange(
 }
 
 function affectedDisks(
-  parts: ServiceParts,
+  deps: ServiceParts,
   { change, by, undo }: NodeChange,
   node: FoundNode,
 ): readonly RegisteredVolume[] {
   const { name, record, disks } = node;
   const isUp = record?.isLive === true;
-  const isAvailable = ({ entry }: RegisteredVolume) => parts.storage.registry.isAvailable(entry.id);
+  const isAvailable = ({ entry }: RegisteredVolume) => deps.storage.registry.isAvailable(entry.id);
   if (change === 'drain') {
     if (!isUp) throw refusal(`Node ${name} is down. Start it, or give it up with ${cmd`copyset node forget ${name}`}.`);
     const silent = disks.find((disk) => ['active', 'draining'].includes(disk.entry.state) && !isAvailable(disk));
@@ -195,7 +195,7 @@ function affectedDisks(
   }
   if (change !== 'replace' || by === undefined) throw new CopysetError('request.invalid', `unknown change ${change}`);
   if (by !== name) {
-    if (hasDisksUp(parts, by)) return disks;
+    if (hasDisksUp(deps, by)) return disks;
     throw refusal(`Node ${by} has no disks that are up. Start it, or run \`copyset volume add PATH\` there.`);
   }
   if (!isUp) throw refusal(`Node ${name} is down. Start it with its new disks, and run this command again.`);
@@ -207,15 +207,15 @@ function affectedDisks(
 }
 
 /** The layouts do not show that a block was written while one of its other nodes was down, but this search does. */
-async function refuseWhileDataIsMissing(parts: ServiceParts, node: string, call: CallOptions): Promise<void> {
-  const reports = await gatherReports(parts, call);
-  for await (const { object } of findLostObjects(parts.storage, call))
+async function refuseWhileDataIsMissing(deps: ServiceParts, node: string, call: CallOptions): Promise<void> {
+  const reports = await gatherReports(deps, call);
+  for await (const { object } of findLostObjects(deps.storage, call))
     throw refusal(
       `Some objects of bucket ${object.bucket} have no copy on the available disks, so the disks that ` +
         'are offline may have the last one. Start the nodes that are down. If they are really gone, delete the ' +
         'objects that `copyset object lost` lists, and run this command again.',
     );
-  const silent = silentNodes(parts, reports).find((name) => name !== node);
+  const silent = silentNodes(deps, reports).find((name) => name !== node);
   if (silent === undefined) return;
   throw new CopysetError(
     'node.unreachable',

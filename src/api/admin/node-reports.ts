@@ -13,26 +13,26 @@ import { fullPostgres } from '../../store/startup/catalog/shared-catalog.ts';
 import { maxListedJobs } from './failing-jobs.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-export function ownReport(parts: ServiceParts): NodeReport {
-  const { jobs, positions, garbageObstacle, observations, storage, cluster, directory } = parts;
+export function ownReport(deps: ServiceParts): NodeReport {
+  const { jobs, positions, garbageObstacle, observations, storage, cluster, directory } = deps;
   const unlisted = directory.knownAtStart.filter(({ id }) => storage.registry.get(id) === undefined);
   return {
     jobs: jobs.running(),
-    failingJobs: parts.failingJobs().slice(0, maxListedJobs),
-    auditTrouble: parts.auditTrouble?.(),
-    settings: parts.settings,
+    failingJobs: deps.failingJobs().slice(0, maxListedJobs),
+    auditTrouble: deps.auditTrouble?.(),
+    settings: deps.settings,
     missing: positions.missing,
     restored: positions.restored,
     observed: observations(),
-    teams: parts.teamUsage(),
-    memory: parts.memory && { ...parts.memory(), node: cluster?.name },
+    teams: deps.teamUsage(),
+    memory: deps.memory && { ...deps.memory(), node: cluster?.name },
     opening: directory.opening.filter((id) => isUrl(storage.registry.get(id)?.entry.path ?? '')),
     unlisted: unlisted.map(({ id, path }) => ({ id, path, node: cluster?.name })),
     garbageObstacle: garbageObstacle(),
     absences: cluster?.coordinator === cluster?.name ? cluster?.absences : undefined,
     ...(cluster && { addresses: machineAddresses(), copiedVolumes: cluster.copiedVolumes }),
     catalogAddresses: cluster?.catalogAddresses,
-    isPostgresFull: parts.catalog.readOnlyIssue() === fullPostgres,
+    isPostgresFull: deps.catalog.readOnlyIssue() === fullPostgres,
     shortages: storage.repair.room.shortages,
     repairedBlocks: storage.repaired.blocks,
     unreadable: storage.unreadable.own.values().take(maxReportedBlocks).toArray(),
@@ -57,24 +57,24 @@ export function silentNodes({ cluster }: ServiceParts, reports: ReadonlyMap<stri
 }
 
 /** Adds the report of this node to those of the others. */
-export function withOwnReport(parts: ServiceParts, others: ReadonlyMap<string, NodeReport>): Map<string, NodeReport> {
-  return new Map(parts.cluster && [...others, [parts.cluster.name, ownReport(parts)]]);
+export function withOwnReport(deps: ServiceParts, others: ReadonlyMap<string, NodeReport>): Map<string, NodeReport> {
+  return new Map(deps.cluster && [...others, [deps.cluster.name, ownReport(deps)]]);
 }
 
 export async function allSystemDiskIssues(
-  parts: ServiceParts,
+  deps: ServiceParts,
   others: ReadonlyMap<string, NodeReport>,
   options: CallOptions,
 ): Promise<Issue[]> {
   return [
-    ...systemDiskIssues(await parts.systemDisk?.(options), parts.cluster?.name),
+    ...systemDiskIssues(await deps.systemDisk?.(options), deps.cluster?.name),
     ...[...others].flatMap(([node, { systemDisk }]) => systemDiskIssues(systemDisk, node)),
   ];
 }
 
-export function allAuditIssues(parts: ServiceParts, others: ReadonlyMap<string, NodeReport>): Issue[] {
+export function allAuditIssues(deps: ServiceParts, others: ReadonlyMap<string, NodeReport>): Issue[] {
   return [
-    ...unreadLogIssues(parts.auditTrouble?.(), parts.cluster?.name),
+    ...unreadLogIssues(deps.auditTrouble?.(), deps.cluster?.name),
     ...[...others].flatMap(([node, { auditTrouble }]) => unreadLogIssues(auditTrouble, node)),
   ];
 }

@@ -44,16 +44,16 @@ import { waitForAllMoves, waitUntilEmpty, waitUntilRestored } from './wait-for-r
 /** A hard disk can receive about this much while it also serves clients. */
 const assumedPerSecond = { bytes: 50e6, blocks: 500 };
 
-export function nodeService(parts: ServiceParts): NodeService {
-  const { jobs } = parts;
-  parts.cluster?.answerDiskWork({
-    useNew: (request, call) => useNewDisks(parts, request, call),
-    giveUpGone: (ids, call) => giveUpOwnDisks(parts, ids, call),
+export function nodeService(deps: ServiceParts): NodeService {
+  const { jobs } = deps;
+  deps.cluster?.answerDiskWork({
+    useNew: (request, call) => useNewDisks(deps, request, call),
+    giveUpGone: (ids, call) => giveUpOwnDisks(deps, ids, call),
   });
   const follow = (kind: JobKind, change: NodeChange, options?: CallOptions) =>
     jobs.follow(
-      jobs.start({ kind, ofNode: change.node, scope: scopeOf(parts, change), unit: 'blocks' }, (job) =>
-        despiteOutages(parts, job, () => changeNode(parts, change, job)),
+      jobs.start({ kind, ofNode: change.node, scope: scopeOf(deps, change), unit: 'blocks' }, (job) =>
+        despiteOutages(deps, job, () => changeNode(deps, change, job)),
       ),
       options,
     );
@@ -62,12 +62,12 @@ export function nodeService(parts: ServiceParts): NodeService {
       follow(undo ? 'rebalance' : 'drain', { change: 'drain', node, undo, force }, options),
     replaceNode: ({ node, by, force }, options) => follow('replace', { change: 'replace', node, by, force }, options),
     forgetNode: ({ node }, options) => follow('forget', { change: 'forget', node }, options),
-    estimateNodeChange: (change, options = {}) => estimate(parts, change, options),
-    setMaintenance: (input, options = {}) => changeMaintenance(parts, input, options),
-    checkStop: (_, options = {}) => checkStop(parts, options),
-    listBackends: async () => listBackends(parts),
+    estimateNodeChange: (change, options = {}) => estimate(deps, change, options),
+    setMaintenance: (input, options = {}) => changeMaintenance(deps, input, options),
+    checkStop: (_, options = {}) => checkStop(deps, options),
+    listBackends: async () => listBackends(deps),
     formatLevel: async ({ enable = false }, options = {}) => {
-      const { kv } = parts.storage.repair;
+      const { kv } = deps.storage.repair;
       if (enable) await raiseFormatLevel(kv, supportedFormatLevel, options);
       return { enabled: await readFormatLevel(kv, options), available: await readAvailableLevel(kv, options) };
     },
@@ -81,12 +81,12 @@ function scopeOf({ storage: { registry } }: ServiceParts, { node, by }: NodeChan
   return ids.filter((id) => !registry.isAvailable(id)).join();
 }
 
-async function changeNode(parts: ServiceParts, change: NodeChange, job: JobControl): Promise<void> {
-  const { storage } = parts;
-  const { disks, classes, copies, record, holdings, check } = await checkNodeChange(parts, change, job);
+async function changeNode(deps: ServiceParts, change: NodeChange, job: JobControl): Promise<void> {
+  const { storage } = deps;
+  const { disks, classes, copies, record, holdings, check } = await checkNodeChange(deps, change, job);
   const ids = disks.map(({ entry }) => entry.id);
-  if (change.by === change.node) await createVolumes(parts, change, ids, job);
-  const leaving = record === undefined ? [...new Set([...ids, ...disksLostInRecovery(parts)])] : ids;
+  if (change.by === change.node) await createVolumes(deps, change, ids, job);
+  const leaving = record === undefined ? [...new Set([...ids, ...disksLostInRecovery(deps)])] : ids;
   const update = (entry: VolumeEntry): VolumeEntry => {
     const { id, state } = entry;
     if (change.undo === true)
@@ -112,12 +112,12 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
     },
     { signal: job.signal, check },
   );
-  const voters = change.undo === true || change.by === change.node ? undefined : parts.voters;
+  const voters = change.undo === true || change.by === change.node ? undefined : deps.voters;
   await voters?.markLeaving(change.node, job);
   const isRestoring = change.change === 'replace' && ids.some((id) => !storage.registry.isAvailable(id));
   await (change.undo === true
-    ? waitForAllMoves(parts, job)
-    : (isRestoring ? waitUntilRestored : waitUntilEmpty)(parts, ids, job));
+    ? waitForAllMoves(deps, job)
+    : (isRestoring ? waitUntilRestored : waitUntilEmpty)(deps, ids, job));
   if (record?.isLive === true) await voters?.waitUntilLeft(change.node, job);
   if (change.undo !== true && disks.some(({ entry }) => entry.state === 'active'))
     throw new CopysetError(
@@ -127,36 +127,36 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
   if (change.change === 'drain') return;
   const remedy = 'start the node again with its disks';
   if (ids.length > 0) await refuseOnlyCopies(storage, { volumes: disks, subject: `node ${change.node}`, remedy }, job);
-  for (const disk of disks) await parts.remove(disk, job);
+  for (const disk of disks) await deps.remove(disk, job);
   if (record?.isLive !== true) await endAdmission(storage.repair.kv, change.node, job);
   if (record?.isLive === false) await removeNode(storage.repair.kv, record, job);
-  await parts.cluster?.refresh(job);
+  await deps.cluster?.refresh(job);
 }
 
 /**
  * The disks of the nodes that a recovery of the catalog has left out. They are given up together, because the repair of
  * one such node would wait for the others, which cannot return without an invitation.
  */
-function disksLostInRecovery(parts: ServiceParts): VolumeId[] {
-  return (parts.admittedNodes?.() ?? [])
-    .map(({ name }) => findNode(parts, name))
+function disksLostInRecovery(deps: ServiceParts): VolumeId[] {
+  return (deps.admittedNodes?.() ?? [])
+    .map(({ name }) => findNode(deps, name))
     .flatMap(({ record, disks }) => (record === undefined ? disks.map(({ entry }) => entry.id) : []))
-    .filter((id) => !parts.storage.registry.isAvailable(id));
+    .filter((id) => !deps.storage.registry.isAvailable(id));
 }
 
 /** Lets the node create volumes on its new disks. Rejects if it has no disks that are up afterwards. */
 async function createVolumes(
-  parts: ServiceParts,
+  deps: ServiceParts,
   { node, force = false }: NodeChange,
   former: readonly VolumeId[],
   job: JobControl,
 ) {
-  const cluster = clusterOf(parts);
+  const cluster = clusterOf(deps);
   const findings = await cluster.disksOf(node).useNew({ former, force }, job);
   for (const finding of findings) job.find(finding);
   await cluster.refresh(job);
-  await parts.volumeMonitor.round(job.signal);
-  if (hasDisksUp(parts, node)) return;
+  await deps.volumeMonitor.round(job.signal);
+  if (hasDisksUp(deps, node)) return;
   throw new CopysetError(
     'precondition_failed',
     `Node ${node} has no new disks at the paths of its former ones. Mount them there, or add them on that node with ` +
@@ -169,9 +169,9 @@ async function createVolumes(
  * what the operator should know about each path. Without `force`, it rejects and changes nothing if a disk seems not to
  * be mounted. It is safe to repeat.
  */
-async function useNewDisks(parts: ServiceParts, { former, force }: NewDisks, call: CallOptions): Promise<Finding[]> {
-  const { storage, directory } = parts;
-  const node = parts.cluster?.name ?? '';
+async function useNewDisks(deps: ServiceParts, { former, force }: NewDisks, call: CallOptions): Promise<Finding[]> {
+  const { storage, directory } = deps;
+  const node = deps.cluster?.name ?? '';
   const own = () => disksByNode(storage.registry).get(node) ?? [];
   const isInUse = (path: string) =>
     own().some(({ entry }) => entry.path === path && storage.registry.isAvailable(entry.id));
@@ -187,33 +187,33 @@ async function useNewDisks(parts: ServiceParts, { former, force }: NewDisks, cal
   const findings: Finding[] = [];
   for (const old of missing) {
     const { path } = old.entry;
-    const problem = isInUse(path) ? undefined : await replaceDisk(parts, old, force, call);
+    const problem = isInUse(path) ? undefined : await replaceDisk(deps, old, force, call);
     if (problem !== undefined) findings.push({ where: path, problem });
   }
   return findings;
 }
 
 async function replaceDisk(
-  parts: ServiceParts,
+  deps: ServiceParts,
   old: RegisteredVolume,
   force: boolean,
   call: CallOptions,
 ): Promise<string | undefined> {
   const { id, path, state } = old.entry;
-  const added = await parts.adopt({ path, replaces: id, force }, call).catch((error: unknown) => {
+  const added = await deps.adopt({ path, replaces: id, force }, call).catch((error: unknown) => {
     throwIfBug(error);
     return toCopysetError(error).message;
   });
   if (typeof added === 'string') return `gets no new volume. ${added}`;
   const replaced = state === 'lost' || state === 'retired' ? old.entry : asLost(old.entry);
-  await register(parts, { ...added, replaced: { ...replaced, replacedBy: added.entry.id } }, call);
-  const other = await sharesDiskWith(path, { others: [], clock: parts.storage.repair.clock });
+  await register(deps, { ...added, replaced: { ...replaced, replacedBy: added.entry.id } }, call);
+  const other = await sharesDiskWith(path, { others: [], clock: deps.storage.repair.clock });
   return other && 'is on the root file system. If its disk is not mounted, move it with `copyset volume replace`.';
 }
 
-async function estimate(parts: ServiceParts, change: NodeChange, options: CallOptions): Promise<MoveEstimate> {
-  const { disks, incoming } = await checkNodeChange(parts, change, options);
-  const bytesPerSecond = parts.repairRate ?? assumedPerSecond.bytes;
+async function estimate(deps: ServiceParts, change: NodeChange, options: CallOptions): Promise<MoveEstimate> {
+  const { disks, incoming } = await checkNodeChange(deps, change, options);
+  const bytesPerSecond = deps.repairRate ?? assumedPerSecond.bytes;
   const sizes = [...incoming.values()];
   const seconds = sizes.map(({ bytes, blocks }) => Math.max(bytes / bytesPerSecond, blocks / assumedPerSecond.blocks));
   return {

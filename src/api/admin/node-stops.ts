@@ -14,16 +14,16 @@ import { currentQuestion, helpsToWait, siteSurvival } from './survival.ts';
 import { checkFreeSpace } from './volume-status.ts';
 
 /** Asks every node and every volume, and returns what the site survives without the given nodes. */
-async function surveyWithout(parts: ServiceParts, without: readonly string[], call: CallOptions) {
-  const { storage, volumeMonitor } = parts;
+async function surveyWithout(deps: ServiceParts, without: readonly string[], call: CallOptions) {
+  const { storage, volumeMonitor } = deps;
   const { signal = new AbortController().signal } = call;
   const [database, reports] = await Promise.all([
-    findDatabase(parts, call),
-    gatherReports(parts, call),
+    findDatabase(deps, call),
+    gatherReports(deps, call),
     checkFreeSpace(storage, call),
     ...storage.registry.holding().map((registered) => volumeMonitor.look(registered, signal)),
   ]);
-  const question = { ...currentQuestion(parts, reports, await readHoldings(storage, call)), without };
+  const question = { ...currentQuestion(deps, reports, await readHoldings(storage, call)), without };
   return { database, question, survival: await siteSurvival(storage, question, call) };
 }
 
@@ -36,8 +36,8 @@ const waitingAdvice =
   'Wait until the other nodes are up and out of maintenance, they reach each other, their clocks are right, ' +
   'no volume is full, conversions have ended, and `copyset status` says that the data is safe.';
 
-function nodesInMaintenance(parts: ServiceParts): string[] {
-  return clusterOf(parts).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
+function nodesInMaintenance(deps: ServiceParts): string[] {
+  return clusterOf(deps).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
 }
 
 type MaintenanceChange = Parameters<NodeService['setMaintenance']>[0];
@@ -47,19 +47,19 @@ const minTurnMs = 200;
 
 /** Implements the operation `setMaintenance`. */
 export async function changeMaintenance(
-  parts: ServiceParts,
+  deps: ServiceParts,
   { node, isOn = false, force = false }: MaintenanceChange,
   call: CallOptions,
 ): Promise<Survival> {
-  const { storage } = parts;
-  const cluster = clusterOf(parts);
+  const { storage } = deps;
+  const cluster = clusterOf(deps);
   await cluster.refresh(call);
-  const nodes = node === undefined ? cluster.nodes : [findNode(parts, node)];
-  if (isOn && node !== undefined) return await beginMaintenance(parts, { node, force }, call);
+  const nodes = node === undefined ? cluster.nodes : [findNode(deps, node)];
+  if (isOn && node !== undefined) return await beginMaintenance(deps, { node, force }, call);
   for (const { name } of nodes) await setMaintenance(storage.repair.kv, name, isOn, call);
   await cluster.refresh(call);
-  const without = node === undefined ? [] : nodesInMaintenance(parts);
-  const { database, survival } = await surveyWithout(parts, without, call);
+  const without = node === undefined ? [] : nodesInMaintenance(deps);
+  const { database, survival } = await surveyWithout(deps, without, call);
   return withCatalog(survival, { database, nodes: nodePlaces(storage), without });
 }
 
@@ -70,18 +70,18 @@ type Stop = { readonly node: string; readonly force: boolean };
  * a voter that the site had decided to remove or defragment. Two commands can each be refused because of the other's
  * flag. They then try again in the order of their nodes' names, so that one of the nodes may stop.
  */
-async function beginMaintenance(parts: ServiceParts, stop: Stop, call: CallOptions): Promise<Survival> {
-  const { kv, clock } = parts.storage.repair;
-  const { random } = parts.storage.context;
+async function beginMaintenance(deps: ServiceParts, stop: Stop, call: CallOptions): Promise<Survival> {
+  const { kv, clock } = deps.storage.repair;
+  const { random } = deps.storage.context;
   // The site sees only the flags of nodes that have a record.
-  if (findNode(parts, stop.node).record === undefined) {
+  if (findNode(deps, stop.node).record === undefined) {
     const problem = `Node ${stop.node} has not started with this catalog, so it cannot be in maintenance.`;
     throw new CopysetError('precondition_failed', `${problem} It serves nothing, and you can stop it at any time.`);
   }
   for (let attempt = 1; attempt <= maxAttempts; attempt++) {
     const beganMs = clock.monotonicMs();
-    const outcome = await tryMaintenance({ kv, random }, stop.node, () => checkMarked(parts, stop, call));
-    await clusterOf(parts).refresh(call);
+    const outcome = await tryMaintenance({ kv, random }, stop.node, () => checkMarked(deps, stop, call));
+    await clusterOf(deps).refresh(call);
     if (outcome === undefined) continue;
     const { survival, refusal, rivals } = outcome;
     if (refusal === undefined) return survival;
@@ -93,37 +93,37 @@ async function beginMaintenance(parts: ServiceParts, stop: Stop, call: CallOptio
 }
 
 /** `rivals` are the other nodes whose flags may still be withdrawn. */
-async function checkMarked(parts: ServiceParts, { node, force }: Stop, call: CallOptions) {
-  const cluster = clusterOf(parts);
+async function checkMarked(deps: ServiceParts, { node, force }: Stop, call: CallOptions) {
+  const cluster = clusterOf(deps);
   await cluster.refresh(call);
   const rivals = cluster.nodes.filter(
     ({ name, isMaintenanceProvisional }) => isMaintenanceProvisional && name !== node,
   );
-  const without = [...new Set([...nodesInMaintenance(parts), node])];
-  const isLive = findNode(parts, node).record?.isLive === true;
-  const { database, survival } = await surveyWithout(parts, without, call);
+  const without = [...new Set([...nodesInMaintenance(deps), node])];
+  const isLive = findNode(deps, node).record?.isLive === true;
+  const { database, survival } = await surveyWithout(deps, without, call);
   const ofData = isLive ? whyDataNeeds(node, survival) : undefined;
   const ofCatalog = force ? undefined : whyCatalogNeeds(node, database, without);
   const anyway = 'To stop it anyway, run `copyset node maintenance on` for the whole site.';
   return {
     rivals,
     refusal: ofData === undefined ? ofCatalog : `${ofData} ${waitingAdvice} ${anyway}`,
-    survival: withCatalog(survival, { database, nodes: nodePlaces(parts.storage), without }),
+    survival: withCatalog(survival, { database, nodes: nodePlaces(deps.storage), without }),
   };
 }
 
 /** Implements the operation of the same name. */
-export async function checkStop(parts: ServiceParts, call: CallOptions): Promise<StopCheck> {
-  const { cluster } = parts;
+export async function checkStop(deps: ServiceParts, call: CallOptions): Promise<StopCheck> {
+  const { cluster } = deps;
   if (cluster === undefined) return {};
   await cluster.refresh(call);
   const { name, nodes } = cluster;
-  const marked = nodesInMaintenance(parts);
+  const marked = nodesInMaintenance(deps);
   // If all nodes are marked, the marks do not say which of them are about to stop.
   const without = [...new Set([name, ...(marked.length < nodes.length ? marked : [])])];
-  const { database, question, survival } = await surveyWithout(parts, without, call);
+  const { database, question, survival } = await surveyWithout(deps, without, call);
   const ofData = whyDataNeeds(name, survival);
-  if (ofData !== undefined && (await helpsToWait(parts.storage, cluster, question, call)))
+  if (ofData !== undefined && (await helpsToWait(deps.storage, cluster, question, call)))
     return { waitFor: `${ofData} ${waitingAdvice}` };
   // A restart of the node does not stop the servers of an external database.
   const ofCatalog = database?.managed && whyCatalogNeeds(name, database, without);

@@ -14,10 +14,10 @@ import { atBestDegraded } from './safety.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { refuseWithheld, takeVolumes } from './withheld-volumes.ts';
 
-export function oldCatalogService(parts: ServiceParts): OldCatalogService {
-  const { storage, history, wakeRepair } = parts;
+export function oldCatalogService(deps: ServiceParts): OldCatalogService {
+  const { storage, history, wakeRepair } = deps;
   return {
-    takeVolumes: (input, options = {}) => takeVolumes(parts, input, options),
+    takeVolumes: (input, options = {}) => takeVolumes(deps, input, options),
     acceptOldCatalog: async (_, options = {}) => {
       await refuseWithheld(storage, options);
       if ((await history.check(options)).length === 0) return { wasOld: false };
@@ -34,11 +34,11 @@ export function oldCatalogService(parts: ServiceParts): OldCatalogService {
 
 /** Returns the status that `readStatus` reads, with an old catalog as a problem. */
 export async function withOldCatalog(
-  parts: ServiceParts,
+  deps: ServiceParts,
   readStatus: () => Promise<StoreStatus>,
   options: CallOptions,
 ): Promise<StoreStatus> {
-  const { storage, history } = parts;
+  const { storage, history } = deps;
   // The check comes first, because the search for lost objects depends on it. It fails if the catalog is read-only.
   await history.check(options).catch(throwIfBug);
   const { missing } = history;

@@ -17,12 +17,12 @@ export type OwnStatus = Partial<Pick<StoreStatus, 'version' | 'volumes' | 'diskE
 export type BareIssue = Pick<Issue, 'code' | 'about'>;
 
 /** Returns a function for each part. Call them independently, because those that read the catalog can hang or fail. */
-export function ownReports(parts: ServiceParts): ((options: CallOptions) => Promise<Report>)[] {
-  const { storage, volumeMonitor, cluster, identity } = parts;
+export function ownReports(deps: ServiceParts): ((options: CallOptions) => Promise<Report>)[] {
+  const { storage, volumeMonitor, cluster, identity } = deps;
   const ofVolumes = async () => {
     const own = storage.registry.all().filter(({ node }) => node === cluster?.name);
     const volumes = await volumeStatuses(storage, volumeMonitor, own);
-    const diskErrors = diskErrorsOf(storage, parts.observations().diskErrors);
+    const diskErrors = diskErrorsOf(storage, deps.observations().diskErrors);
     return { fields: { version: identity.version, volumes, diskErrors } };
   };
   // Each node has its own connection to a storage engine.
@@ -34,10 +34,10 @@ export function ownReports(parts: ServiceParts): ((options: CallOptions) => Prom
     return { fields: {}, issues };
   };
   const ofKeys = async (options: CallOptions) => {
-    const ofMasterKeys = encryptionProblems(await encryptionStatus(parts, options), cluster?.name, new Map());
-    return { fields: {}, issues: [...ofMasterKeys, ...(await unknownKeyProblems(parts, options))] };
+    const ofMasterKeys = encryptionProblems(await encryptionStatus(deps, options), cluster?.name, new Map());
+    return { fields: {}, issues: [...ofMasterKeys, ...(await unknownKeyProblems(deps, options))] };
   };
-  return [ofVolumes, ofEngines, ofKeys, ...parts.features.flatMap(({ ownReport }) => ownReport ?? [])];
+  return [ofVolumes, ofEngines, ofKeys, ...deps.features.flatMap(({ ownReport }) => ownReport ?? [])];
 }
 
 /** The issues that this node has in its memory. They are known even while the catalog does not answer. */

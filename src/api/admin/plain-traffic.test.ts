@@ -20,6 +20,6 @@ test.each([
   { site: 'of containers', hasPeers: true, hasOwnEtcd: true },
   { site: 'on an external database', hasOwnEtcd: false },
 ])('a site $site is only told about its blocks', (kind) => {
-  const parts = { ...kind, settings: comparedSettings({ encryptBlocks: 'auto' }) };
-  expect(plainTrafficIssues(parts, 'http://0.0.0.0:9000', two)[0]?.message).toMatch(/^Large blocks/);
+  const deps = { ...kind, settings: comparedSettings({ encryptBlocks: 'auto' }) };
+  expect(plainTrafficIssues(deps, 'http://0.0.0.0:9000', two)[0]?.message).toMatch(/^Large blocks/);
 });

@@ -18,18 +18,22 @@ import type { Kv } from '../../store/kv/kv.ts';
 import { newAccessKey } from '../../store/startup/directory/root-key.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group' | 'admittedNodes'>;
+type Dependencies = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group' | 'admittedNodes'>;
 type Input = Parameters<AccessKeyService['replaceRootKey']>[0];
 
 const maxExamples = 5;
 
 /** Calls must not overlap, because the saved key must be the one that the catalog accepts. */
-export async function replaceRootKey(parts: Parts, input: Input, options: CallOptions): Promise<RootKeyReplacement> {
-  const { storage, account, dataKey, saveRootKey } = parts;
+export async function replaceRootKey(
+  deps: Dependencies,
+  input: Input,
+  options: CallOptions,
+): Promise<RootKeyReplacement> {
+  const { storage, account, dataKey, saveRootKey } = deps;
   const { secretAccessKey, keepAdminKeys: keepsAdminKeys = false } = input;
   const { kv, random } = storage.context;
-  const group = await parts.group.status(options);
-  const nodes = saveRootKey === undefined ? [] : (parts.admittedNodes?.() ?? []).map(({ name }) => name);
+  const group = await deps.group.status(options);
+  const nodes = saveRootKey === undefined ? [] : (deps.admittedNodes?.() ?? []).map(({ name }) => name);
   const hasNodes = nodes.length > 1;
   checkSecret(secretAccessKey, { hasNodes, isInGroup: group !== undefined, isConfigured: saveRootKey === undefined });
   const running = account().key;
@@ -113,9 +117,9 @@ async function refuseThirdKey(kv: Kv, secrets: readonly string[], options: CallO
 }
 
 /** Returns the problems of the root key for `status`. */
-export async function rootKeyProblems(parts: Parts, options: CallOptions): Promise<Issue[]> {
-  const problems = await unknownKeyProblems(parts, options);
-  if ((await readReplacement(parts.storage.context.kv, options)) === undefined) return problems;
+export async function rootKeyProblems(deps: Dependencies, options: CallOptions): Promise<Issue[]> {
+  const problems = await unknownKeyProblems(deps, options);
+  if ((await readReplacement(deps.storage.context.kv, options)) === undefined) return problems;
   const message =
     'The root key is being replaced, but this server still accepts the old one. ' +
     'Stop all servers of this site, and then start them with the new root key.';
@@ -123,7 +127,10 @@ export async function rootKeyProblems(parts: Parts, options: CallOptions): Promi
 }
 
 /** A root key that cannot decrypt the data key is a problem as long as that shuts out an access key, role or edge. */
-export async function unknownKeyProblems({ storage, account, dataKey }: Parts, options: CallOptions): Promise<Issue[]> {
+export async function unknownKeyProblems(
+  { storage, account, dataKey }: Dependencies,
+  options: CallOptions,
+): Promise<Issue[]> {
   if (dataKey !== undefined) return [];
   const { kv } = storage.context;
   const box = new SecretBox({ dataKey, rootSecret: account().key.secretAccessKey });

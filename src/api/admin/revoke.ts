@@ -6,21 +6,25 @@ import { findWithDescendants, removeAccessKey } from '../../store/catalog/access
 import type { AccessKeyRecord } from '../../store/catalog/records/access-key.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-type Parts = Pick<ServiceParts, 'group'>;
+type Dependencies = Pick<ServiceParts, 'group'>;
 
 /** Resolves with the name of the group's home if that is another site. */
-export async function findOtherHome({ group }: Parts, options: CallOptions): Promise<string | undefined> {
+export async function findOtherHome({ group }: Dependencies, options: CallOptions): Promise<string | undefined> {
   const status = await group.status(options);
   return status?.self === status?.home ? undefined : status?.home;
 }
 
 /** At the group's home, rejects with `site.unreachable` if its partner in a protected pair may have replaced it. */
-export async function requireCurrentKeys(parts: Parts, options: CallOptions): Promise<void> {
-  if ((await findOtherHome(parts, options)) === undefined) await parts.group.confirmKeys(options);
+export async function requireCurrentKeys(deps: Dependencies, options: CallOptions): Promise<void> {
+  if ((await findOtherHome(deps, options)) === undefined) await deps.group.confirmKeys(options);
 }
 
 /** Rejects with `site.unreachable` unless all sites have this site's last change of the key within ten seconds. */
-export async function requireConfirmed({ group }: Parts, accessKeyId: string, options: CallOptions): Promise<void> {
+export async function requireConfirmed(
+  { group }: Dependencies,
+  accessKeyId: string,
+  options: CallOptions,
+): Promise<void> {
   throwIfUnconfirmed(await group.findUnconfirmed(accessKeyId, options), accessKeyId, "at the group's home");
 }
 
@@ -36,30 +40,30 @@ export function throwIfUnconfirmed(sites: readonly string[], what: string, where
  * Removes the key and the keys under it, and resolves with them, starting with the given key. If it was removed before,
  * the result is empty at the group's home, and other sites reject with `not_found`. Rejects like `requireConfirmed`.
  */
-export async function removeEverywhere(parts: Parts, accessKeyId: string, options: CallOptions) {
-  const removed = await removeHere(parts, accessKeyId, options).catch(async (error: unknown) => {
+export async function removeEverywhere(deps: Dependencies, accessKeyId: string, options: CallOptions) {
+  const removed = await removeHere(deps, accessKeyId, options).catch(async (error: unknown) => {
     if (!isCopysetError(error, 'not_found')) throw error;
-    if (await parts.group.hasChanged(accessKeyId, options)) return [];
+    if (await deps.group.hasChanged(accessKeyId, options)) return [];
     // The home may have a key that this site has never seen.
-    await requireCurrentKeys(parts, options);
-    if ((await findOtherHome(parts, options)) === undefined) throw error;
-    const sites = await parts.group.findUnconfirmed(accessKeyId, options);
+    await requireCurrentKeys(deps, options);
+    if ((await findOtherHome(deps, options)) === undefined) throw error;
+    const sites = await deps.group.findUnconfirmed(accessKeyId, options);
     if (sites.length > 0) {
       const message = `This site lacks ${accessKeyId}, and cannot tell whether ${nameSites(sites)} may honor it`;
       const hint = "check the id, and repeat the command at the group's home, or when that answers";
       throw new CopysetError('site.unreachable', message, { details: { unconfirmedSites: sites.join(' '), hint } });
     }
-    return removeHere(parts, accessKeyId, options);
+    return removeHere(deps, accessKeyId, options);
   });
-  await requireConfirmed(parts, accessKeyId, options);
+  await requireConfirmed(deps, accessKeyId, options);
   return removed;
 }
 
-async function removeHere(parts: Parts, id: string, options: CallOptions): Promise<readonly AccessKeyRecord[]> {
-  const { keyCatalog } = parts.group;
-  if ((await findOtherHome(parts, options)) === undefined) return removeAccessKey(keyCatalog, id, options);
+async function removeHere(deps: Dependencies, id: string, options: CallOptions): Promise<readonly AccessKeyRecord[]> {
+  const { keyCatalog } = deps.group;
+  if ((await findOtherHome(deps, options)) === undefined) return removeAccessKey(keyCatalog, id, options);
   const keys = await findWithDescendants(keyCatalog, id, options);
-  await parts.group.revokeHere({ accessKeyId: id, isRemoval: true }, options);
+  await deps.group.revokeHere({ accessKeyId: id, isRemoval: true }, options);
   return keys;
 }
 

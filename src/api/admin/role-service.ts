@@ -24,7 +24,7 @@ import { changedLimits } from './limit-changes.ts';
 import { removeEverywhere, requireConfirmed, requireCurrentKeys } from './revoke.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'group' | 'signOn' | 'kubernetes'>;
+type Dependencies = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'group' | 'signOn' | 'kubernetes'>;
 
 /** By default, a session can last for a working day. */
 const nobody: RoleTrust = { accessKeys: [], groups: [], subjects: [], audiences: [], maxSessionSeconds: 8 * 3600 };
@@ -36,8 +36,8 @@ const maxTrustLength = 32 * 1024;
 const publicKey = v.looseObject({ kty: v.string(), d: v.optional(v.never()), k: v.optional(v.never()) });
 const publicKeySet = v.pipe(v.string(), v.parseJson(), v.object({ keys: v.pipe(v.array(publicKey), v.nonEmpty()) }));
 
-export function roleService(parts: Parts): RoleService {
-  const { storage, account, dataKey, group } = parts;
+export function roleService(deps: Dependencies): RoleService {
+  const { storage, account, dataKey, group } = deps;
   const { random, stamps, clock } = storage.context;
   const kv = group.keyCatalog;
   const newSecret = (id: string) => {
@@ -57,9 +57,9 @@ export function roleService(parts: Parts): RoleService {
     createRole: async ({ name, policy, ...given }, options = {}) => {
       checkName(name);
       parseKeyPolicy(policy);
-      await requireCurrentKeys(parts, options);
-      await checkKeys(parts, given, options);
-      const [id, trust] = [roleId(name), changedTrust(parts, nobody, given)];
+      await requireCurrentKeys(deps, options);
+      await checkKeys(deps, given, options);
+      const [id, trust] = [roleId(name), changedTrust(deps, nobody, given)];
       const { modifiedAtMs: createdAtMs } = stamps.next();
       const limits = changedLimits(undefined, given);
       const record = { accessKeyId: id, name: id, createdAtMs, encryptedSecret: newSecret(id), policy, trust, limits };
@@ -72,11 +72,11 @@ export function roleService(parts: Parts): RoleService {
     setRole: async ({ name, policy, enabled, endSessions, ...given }, options = {}) => {
       const accessKeyId = roleId(name);
       if (policy === undefined && endSessions !== true && Object.keys(given).length === 0)
-        return statusOf(await setKey(parts, { accessKeyId, ...(enabled !== undefined && { enabled }) }, options));
+        return statusOf(await setKey(deps, { accessKeyId, ...(enabled !== undefined && { enabled }) }, options));
       if (policy !== undefined) parseKeyPolicy(policy);
-      await checkKeys(parts, given, options);
+      await checkKeys(deps, given, options);
       const change = (old: AccessKeyRecord) => ({
-        trust: changedTrust(parts, old.trust ?? nobody, given),
+        trust: changedTrust(deps, old.trust ?? nobody, given),
         limits: changedLimits(old.limits, given),
         ...(policy !== undefined && { policy }),
         ...(enabled !== undefined && switchKey(old, { enabled, nowMs: clock.wallMs() })),
@@ -85,30 +85,30 @@ export function roleService(parts: Parts): RoleService {
       const record = await changeAccessKey(kv, accessKeyId, change, options);
       const changesTrust = Object.keys(given).some((field) => limitFields.every((limit) => limit !== field));
       if (policy !== undefined || enabled === false || endSessions === true || changesTrust)
-        await requireConfirmed(parts, accessKeyId, options);
+        await requireConfirmed(deps, accessKeyId, options);
       else await group.confirmKeys(options);
       return statusOf(record);
     },
-    removeRole: async ({ name }, options = {}) => (await removeEverywhere(parts, roleId(name), options)).map(statusOf),
+    removeRole: async ({ name }, options = {}) => (await removeEverywhere(deps, roleId(name), options)).map(statusOf),
   };
 }
 
-async function checkKeys({ storage }: Parts, { accessKeys = [] }: Partial<RoleTrust>, options: CallOptions) {
+async function checkKeys({ storage }: Dependencies, { accessKeys = [] }: Partial<RoleTrust>, options: CallOptions) {
   for (const id of accessKeys) {
     if (isRoleId(id)) throw invalid('accessKeys', 'A role cannot assume another role');
     await findAccessKey(storage.context.kv, id, options);
   }
 }
 
-function changedTrust(parts: Parts, old: RoleTrust, input: Partial<RoleTrust> & LimitChange): RoleTrust {
+function changedTrust(deps: Dependencies, old: RoleTrust, input: Partial<RoleTrust> & LimitChange): RoleTrust {
   const { maxRequests: _requests, maxReadBytes: _read, maxWriteBytes: _write, ...given } = input;
   // The keys of a former issuer must not be able to sign for the new one.
   const hasNewIssuer = given.issuer !== undefined && given.issuer !== old.issuer;
   const merged = { ...old, ...(hasNewIssuer && { ca: undefined, jwks: undefined }), ...given };
   const usesTokens = merged.groups.length + merged.subjects.length > 0;
-  const usual = usesTokens && merged.issuer === undefined ? defaultIssuer(parts, merged) : undefined;
+  const usual = usesTokens && merged.issuer === undefined ? defaultIssuer(deps, merged) : undefined;
   const issuer = merged.issuer ?? usual?.issuer;
-  const audiences = merged.audiences.length > 0 ? merged.audiences : defaultAudiences(parts, issuer);
+  const audiences = merged.audiences.length > 0 ? merged.audiences : defaultAudiences(deps, issuer);
   const ca = merged.ca || usual?.ca;
   const [groupsClaim, jwks] = [merged.groupsClaim, merged.jwks].map((text) => text || undefined);
   const trust = { ...merged, issuer, audiences, groupsClaim, ca, jwks };
@@ -127,14 +127,14 @@ function changedTrust(parts: Parts, old: RoleTrust, input: Partial<RoleTrust> & 
   return trust;
 }
 
-function defaultIssuer({ signOn, kubernetes }: Parts, { groups, subjects }: RoleTrust) {
+function defaultIssuer({ signOn, kubernetes }: Dependencies, { groups, subjects }: RoleTrust) {
   const accounts = subjects.filter((subject) => subject.startsWith('system:serviceaccount:'));
   if (accounts.length === 0) return { issuer: signOn?.issuer, ca: undefined };
   if (accounts.length === subjects.length + groups.length) return kubernetes;
   throw invalid('subjects', 'A role trusts one issuer, so create one role for service accounts and another for people');
 }
 
-function defaultAudiences({ signOn, kubernetes }: Parts, issuer: string | undefined): readonly string[] {
+function defaultAudiences({ signOn, kubernetes }: Dependencies, issuer: string | undefined): readonly string[] {
   if (issuer === undefined) return [];
   if (issuer === signOn?.issuer) return [signOn.clientId];
   return issuer === kubernetes?.issuer ? ['copyset'] : [];

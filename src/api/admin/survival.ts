@@ -41,13 +41,13 @@ export function servingNodes(
  * failed, so its disks do not count.
  */
 export function currentQuestion(
-  parts: ServiceParts,
+  deps: ServiceParts,
   reports: ReadonlyMap<string, NodeReport>,
   holdings: Holdings,
 ): SurvivalQuestion {
-  const { storage, cluster, positions } = parts;
+  const { storage, cluster, positions } = deps;
   const disks = disksByNode(storage.registry);
-  const silent = silentNodes(parts, reports).flatMap((node) => disks.get(node)?.map(({ entry }) => entry.id) ?? []);
+  const silent = silentNodes(deps, reports).flatMap((node) => disks.get(node)?.map(({ entry }) => entry.id) ?? []);
   // A catalog that is full or read-only has not recorded these volumes.
   const restored = [positions, ...reports.values()].flatMap((report) => report.restored);
   return {

@@ -23,7 +23,7 @@ function serviceOf(memory: MemoryStorage) {
   const wakeRepair = () => void repairRound(storage, jobs, new AbortController().signal);
   const rule = { goneGraceMs: 600_000, silentGraceMs: 600_000 };
   const onLost = async () => undefined;
-  const parts = {
+  const deps = {
     storage,
     volumeMonitor: new VolumeMonitor({ storage, log: silentLog, rule, onLayoutChange: wakeRepair, onLost }),
     jobs,
@@ -37,7 +37,7 @@ function serviceOf(memory: MemoryStorage) {
     teamUsage: () => [],
     failingJobs: () => [],
   };
-  return volumeService(parts as unknown as ServiceParts);
+  return volumeService(deps as unknown as ServiceParts);
 }
 
 test('a drain ends although a block has no readable copy on any volume', async () => {

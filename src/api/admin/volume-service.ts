@@ -53,30 +53,30 @@ import { waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
 export const operatorReason = 'asked for by an operator';
 const maxAdditions = 256;
 
-export function volumeService(parts: ServiceParts): VolumeService {
-  const { jobs } = parts;
+export function volumeService(deps: ServiceParts): VolumeService {
+  const { jobs } = deps;
   // An interrupted command may still be creating its volume. Each path has its own queue, because a disk can hang.
   const additions = new BoundedMap<string, Semaphore>(maxAdditions);
   const follow = (kind: JobKind, volume: string, work: (job: JobControl) => Promise<void>, options?: CallOptions) =>
     jobs.follow(
-      jobs.start({ kind, volume, unit: 'blocks' }, (job) => despiteOutages(parts, job, () => work(job))),
+      jobs.start({ kind, volume, unit: 'blocks' }, (job) => despiteOutages(deps, job, () => work(job))),
       options,
     );
   return {
     addVolume: (input, options = {}) => {
       const queue = getOrCreate(additions, input.path, () => new Semaphore('adding a volume', 1, maxAdditions));
-      return queue.use(1, () => addVolume(parts, input, options), options);
+      return queue.use(1, () => addVolume(deps, input, options), options);
     },
-    setVolume: (input, options = {}) => setVolume(parts, input, options),
-    reweightVolumes: ({ volume }, options = {}) => reweightVolumes(parts, volume, options),
+    setVolume: (input, options = {}) => setVolume(deps, input, options),
+    reweightVolumes: ({ volume }, options = {}) => reweightVolumes(deps, volume, options),
     drainVolume: ({ volume, force }, options) =>
-      follow('drain', volume, (job) => emptyVolume(parts, { volume, force, state: 'draining' }, job), options),
+      follow('drain', volume, (job) => emptyVolume(deps, { volume, force, state: 'draining' }, job), options),
     retireVolume: ({ volume, force }, options) =>
-      follow('retire', volume, (job) => emptyVolume(parts, { volume, force, state: 'retired' }, job), options),
+      follow('retire', volume, (job) => emptyVolume(deps, { volume, force, state: 'retired' }, job), options),
     replaceVolume: ({ volume, path, force }, options) =>
-      follow('replace', volume, (job) => replaceVolume(parts, { volume, path, force }, job), options),
+      follow('replace', volume, (job) => replaceVolume(deps, { volume, path, force }, job), options),
     forgetVolume: ({ volume }, options) =>
-      follow('forget', volume, (job) => forgetVolume(parts, findRegistered(parts.storage, volume), job), options),
+      follow('forget', volume, (job) => forgetVolume(deps, findRegistered(deps.storage, volume), job), options),
   };
 }
 
@@ -89,15 +89,15 @@ export function findRegistered(storage: Storage, id: string): RegisteredVolume {
 }
 
 async function addVolume(
-  parts: ServiceParts,
+  deps: ServiceParts,
   { force, ...input }: NewVolume & Forcing,
   options: CallOptions,
 ): Promise<AddedVolume> {
-  if (force !== true) await refuseEndOfTrial(parts, input.path, options);
-  const added = await parts.adopt(input, options);
-  const registered = await register(parts, added, options);
-  if (added.volume.blocks > 0) await parts.compareVolumes([added.entry.id], options);
-  const { storage, volumeMonitor } = parts;
+  if (force !== true) await refuseEndOfTrial(deps, input.path, options);
+  const added = await deps.adopt(input, options);
+  const registered = await register(deps, added, options);
+  if (added.volume.blocks > 0) await deps.compareVolumes([added.entry.id], options);
+  const { storage, volumeMonitor } = deps;
   const neighbors = storage.registry.all().filter((other) => other !== registered && !other.isOnOtherNode);
   const others = neighbors.flatMap(({ entry }) => (entry.state === 'active' ? entry.path : []));
   const sharesDisk = await sharesDiskWith(registered.entry.path, { others, clock: storage.repair.clock });
@@ -108,19 +108,19 @@ async function addVolume(
 }
 
 async function setVolume(
-  parts: ServiceParts,
+  deps: ServiceParts,
   { volume, kind, weight, force }: VolumeSettings,
   options: CallOptions,
 ): Promise<VolumeStatus> {
   if (kind === undefined && weight === undefined)
     throw new CopysetError('request.invalid', 'nothing to change: give a weight or a kind');
-  const registered = findRegistered(parts.storage, volume);
+  const registered = findRegistered(deps.storage, volume);
   const { id } = registered.entry;
   const to = { ...(kind && { kind }), ...(weight && { weight, isWeightChosen: true, capacityBytes: undefined }) };
-  await changeVolume(parts, id, to, { ...options, force });
+  await changeVolume(deps, id, to, { ...options, force });
   registered.entry = { ...registered.entry, ...to };
-  await refreshLayouts(parts, options);
-  return volumeStatus(parts.storage, parts.volumeMonitor, registered);
+  await refreshLayouts(deps, options);
+  return volumeStatus(deps.storage, deps.volumeMonitor, registered);
 }
 
 /**
@@ -128,13 +128,13 @@ async function setVolume(
  * survive less. The checks are part of the commit, so that two drains cannot both take the last spare disk.
  */
 async function changeVolume(
-  parts: ServiceParts,
+  deps: ServiceParts,
   id: VolumeId,
   to: Partial<VolumeEntry>,
   { force, ...options }: CallOptions & Forcing,
 ): Promise<void> {
-  const { storage } = parts;
-  const moved = to.state === undefined ? [] : await movedWithout(parts, id, options);
+  const { storage } = deps;
+  const moved = to.state === undefined ? [] : await movedWithout(deps, id, options);
   const classes = await classesInUse(storage, options);
   const change: VolumeChange = (before, layouts) => {
     const after = before.map((entry) => (entry.id === id ? { ...entry, ...to } : entry));
@@ -168,18 +168,18 @@ async function refuseEngineForDisk(storage: Storage, id: VolumeId, options: Call
   refuseIfCodeNeeds(id, inUse, { before, after: before.filter((entry) => entry.id !== id) });
 }
 
-async function reweightVolumes(parts: ServiceParts, volume: string | undefined, options: CallOptions) {
-  const { storage, volumeMonitor } = parts;
-  await parts.cluster?.refresh(options);
+async function reweightVolumes(deps: ServiceParts, volume: string | undefined, options: CallOptions) {
+  const { storage, volumeMonitor } = deps;
+  await deps.cluster?.refresh(options);
   await reweight(storage, volume === undefined ? undefined : findRegistered(storage, volume).entry.id, options);
-  await refreshLayouts(parts, options);
+  await refreshLayouts(deps, options);
   const active = storage.registry.all().filter(({ entry }) => entry.state === 'active');
   return volumeStatuses(storage, volumeMonitor, active);
 }
 
-export async function register(parts: ServiceParts, added: NewMember, options: CallOptions): Promise<RegisteredVolume> {
-  const registered = await registerVolume(parts.storage.repair, added, options);
-  await refreshLayouts(parts, options);
+export async function register(deps: ServiceParts, added: NewMember, options: CallOptions): Promise<RegisteredVolume> {
+  const registered = await registerVolume(deps.storage.repair, added, options);
+  await refreshLayouts(deps, options);
   return registered;
 }
 
@@ -191,42 +191,38 @@ async function refreshLayouts({ storage, wakeRepair }: ServiceParts, options: Ca
 type EmptyRequest = Forcing & { readonly volume: string; readonly state: Extract<VolumeState, 'draining' | 'retired'> };
 
 /** Takes the volume out of all layouts and waits until its blocks are on other volumes. */
-async function emptyVolume(
-  parts: ServiceParts,
-  { volume, state, force }: EmptyRequest,
-  job: JobControl,
-): Promise<void> {
-  const { storage, volumeMonitor } = parts;
+async function emptyVolume(deps: ServiceParts, { volume, state, force }: EmptyRequest, job: JobControl): Promise<void> {
+  const { storage, volumeMonitor } = deps;
   const registered = findRegistered(storage, volume);
   if (registered.entry.state !== state && registered.entry.state !== 'lost') {
-    await refuseIfTooFew(parts, registered, job);
+    await refuseIfTooFew(deps, registered, job);
     const to = {
       state: state === 'retired' ? retiredState(storage, registered.entry.id) : state,
       reason: operatorReason,
       cause: undefined,
     };
-    await changeVolume(parts, registered.entry.id, to, { signal: job.signal, force });
+    await changeVolume(deps, registered.entry.id, to, { signal: job.signal, force });
     registered.entry = { ...registered.entry, ...to };
-    await refreshLayouts(parts, job);
+    await refreshLayouts(deps, job);
   } else if (stateOnReturn(registered.entry) !== undefined) {
     // The store takes a lost volume back only if its record has a `cause`, so removing that field keeps it out.
     const unwanted = { state: 'lost', reason: operatorReason, cause: undefined } as const;
     await setVolumeState(storage.repair.kv, registered.entry.id, unwanted, job);
     registered.entry = { ...registered.entry, ...unwanted };
-    await refreshLayouts(parts, job);
+    await refreshLayouts(deps, job);
   }
-  await parts.keyShares?.renew();
+  await deps.keyShares?.renew();
   // A volume that takes no writes stops counting as offline once it is draining.
   if (registered.entry.state === 'draining') await volumeMonitor.look(registered, job.signal);
   else if (state === 'retired') await volumeMonitor.releaseIfSilent(registered, job.signal);
-  await waitUntilEmpty(parts, [registered.entry.id], job);
-  await eraseRootKey(parts, registered, job);
+  await waitUntilEmpty(deps, [registered.entry.id], job);
+  await eraseRootKey(deps, registered, job);
 }
 
 /** New shares do not help against a whole key, so the operator must learn of it before the disk is given away. */
-async function eraseRootKey(parts: ServiceParts, { entry, isOnOtherNode }: RegisteredVolume, job: JobControl) {
-  if (isOnOtherNode || isUrl(entry.path)) return await parts.keyShares?.renew();
-  if ((await parts.keyShares?.mayKeepKey(entry.id)) !== true) return;
+async function eraseRootKey(deps: ServiceParts, { entry, isOnOtherNode }: RegisteredVolume, job: JobControl) {
+  if (isOnOtherNode || isUrl(entry.path)) return await deps.keyShares?.renew();
+  if ((await deps.keyShares?.mayKeepKey(entry.id)) !== true) return;
   const problem =
     'this disk may still have the whole root key, because it could not be erased. Before you give the disk away, ' +
     'wipe it, or run `copyset key replace-root`';
@@ -247,10 +243,10 @@ function retiredState({ registry }: Storage, id: VolumeId): 'draining' | 'retire
  * Throws if the remaining volumes would have fewer failure domains than the number of copies of any bucket, or than the
  * store's default, unless that follows the domains. That data would then stay short of copies.
  */
-async function refuseIfTooFew(parts: ServiceParts, leaving: RegisteredVolume, options: CallOptions): Promise<void> {
-  const { storage } = parts;
+async function refuseIfTooFew(deps: ServiceParts, leaving: RegisteredVolume, options: CallOptions): Promise<void> {
+  const { storage } = deps;
   const left = activeEntries(storage).filter(({ id }) => id !== leaving.entry.id);
-  const domains = countDomains(withDomains(left, await movedWithout(parts, leaving.entry.id, options)));
+  const domains = countDomains(withDomains(left, await movedWithout(deps, leaving.entry.id, options)));
   const copies = storage.context.copiesSource === 'domains' ? 1 : storage.context.bucketDefaults.copies;
   const without = `Without volume ${leaving.entry.id} there are ${domains} failure domains`;
   const next =
@@ -276,13 +272,8 @@ function activeEntries({ registry }: Storage): VolumeEntry[] {
 }
 
 /** A directory on the disk of another volume joins that volume's failure domain, so it adds no disk. */
-async function refuseUsedDisk(
-  parts: ServiceParts,
-  old: RegisteredVolume,
-  path: string,
-  job: JobControl,
-): Promise<void> {
-  const { storage, volumeMonitor } = parts;
+async function refuseUsedDisk(deps: ServiceParts, old: RegisteredVolume, path: string, job: JobControl): Promise<void> {
+  const { storage, volumeMonitor } = deps;
   const names = await raceAbort(diskNamesOfNew(path), job.signal);
   const own = storage.registry.holding().filter(({ isOnOtherNode }) => !isOnOtherNode);
   const statuses = await volumeStatuses(storage, volumeMonitor, own);
@@ -309,26 +300,22 @@ async function refuseUsedDisk(
 type Replacement = Forcing & { readonly volume: string; readonly path: string | undefined };
 
 /** Replaces a volume. If an earlier call was interrupted, this continues with the new volume that was already added. */
-async function replaceVolume(
-  parts: ServiceParts,
-  { volume, path, force }: Replacement,
-  job: JobControl,
-): Promise<void> {
-  const { storage, volumeMonitor } = parts;
+async function replaceVolume(deps: ServiceParts, { volume, path, force }: Replacement, job: JobControl): Promise<void> {
+  const { storage, volumeMonitor } = deps;
   const old = findRegistered(storage, volume);
   const target = path ?? old.entry.path;
-  if (!isUrl(target) && !isUrl(old.entry.path) && old.node !== parts.cluster?.name)
+  if (!isUrl(target) && !isUrl(old.entry.path) && old.node !== deps.cluster?.name)
     throw new CopysetError('precondition_failed', `Volume ${volume} is on node ${old.node}. Run this command there.`);
   const isHere = ({ id }: VolumeEntry) => isUrl(target) || storage.registry.get(id)?.isOnOtherNode === false;
   const there = activeEntries(storage).find((each) => each.path === target && each !== old.entry && isHere(each));
   if (there !== undefined && target !== old.entry.path && there.id !== old.entry.replacedBy)
     throw cannotReplace(target, there.id);
   if (there === undefined || old.entry.state === 'active') {
-    if (force !== true) await refuseEndOfTrial(parts, target, job);
+    if (force !== true) await refuseEndOfTrial(deps, target, job);
     if (isUrl(target)) await refuseEngineForDisk(storage, old.entry.id, job);
-    else if (force !== true) await refuseUsedDisk(parts, old, target, job);
-    const { entry, volume: opened } = await parts.adopt({ path: target, replaces: old.entry.id }, job);
-    const state = await stateAfter(parts, old, job);
+    else if (force !== true) await refuseUsedDisk(deps, old, target, job);
+    const { entry, volume: opened } = await deps.adopt({ path: target, replaces: old.entry.id }, job);
+    const state = await stateAfter(deps, old, job);
     const replaced: VolumeEntry = {
       ...old.entry,
       state,
@@ -336,30 +323,30 @@ async function replaceVolume(
       replacedBy: entry.id,
       cause: state === 'draining' ? 'replaced' : undefined,
     };
-    await register(parts, { entry, volume: opened, replaced }, job);
+    await register(deps, { entry, volume: opened, replaced }, job);
     old.entry = replaced;
   }
   if (old.entry.state === 'draining') await volumeMonitor.look(old, job.signal);
   else {
     await volumeMonitor.releaseIfSilent(old, job.signal);
     await volumeMonitor.round(job.signal);
-    await waitUntilRestored(parts, [old.entry.id], job);
+    await waitUntilRestored(deps, [old.entry.id], job);
   }
-  await forgetVolume(parts, old, job);
+  await forgetVolume(deps, old, job);
 }
 
 /**
  * Chooses the state of a replaced volume. A volume that still works is drained, so that it serves its copies until the
  * new volume has them.
  */
-async function stateAfter(parts: ServiceParts, old: RegisteredVolume, job: JobControl): Promise<VolumeState> {
+async function stateAfter(deps: ServiceParts, old: RegisteredVolume, job: JobControl): Promise<VolumeState> {
   if (old.entry.state !== 'active') return old.entry.state;
-  const { state } = await parts.volumeMonitor.look(old, job.signal);
-  return state === 'ok' ? 'draining' : retiredState(parts.storage, old.entry.id);
+  const { state } = await deps.volumeMonitor.look(old, job.signal);
+  return state === 'ok' ? 'draining' : retiredState(deps.storage, old.entry.id);
 }
 
-async function forgetVolume(parts: ServiceParts, registered: RegisteredVolume, job: JobControl): Promise<void> {
-  const { storage } = parts;
+async function forgetVolume(deps: ServiceParts, registered: RegisteredVolume, job: JobControl): Promise<void> {
+  const { storage } = deps;
   const { id, state } = registered.entry;
   if (state === 'active')
     throw new CopysetError(
@@ -367,13 +354,13 @@ async function forgetVolume(parts: ServiceParts, registered: RegisteredVolume, j
       `Volume ${id} is in use. Run ${cmd`copyset volume drain ${id}`} first, or ` +
         `${cmd`copyset volume retire ${id}`} if the disk is broken.`,
     );
-  await refuseIfTooFew(parts, registered, job);
-  await waitUntilEmpty(parts, [id], job);
+  await refuseIfTooFew(deps, registered, job);
+  await waitUntilEmpty(deps, [id], job);
   const add = cmd`copyset volume add ${registered.entry.path}`;
   const remedy = `reconnect the disk. If the store does not pick it up automatically, run ${add}`;
   await refuseOnlyCopies(storage, { volumes: [registered], subject: `volume ${id}`, remedy }, job);
   // The volume can be reached only until it is removed, but a lost one may count as a holder until then.
-  await eraseRootKey(parts, registered, job);
-  await parts.remove(registered, job);
-  await parts.keyShares?.renew();
+  await eraseRootKey(deps, registered, job);
+  await deps.remove(registered, job);
+  await deps.keyShares?.renew();
 }

@@ -28,9 +28,9 @@ const pollMs = 200;
 type MoveFilter = (previous: readonly VolumeId[], slots: readonly Slot[]) => boolean;
 
 /** Waits until no partition moves away from these volumes any more. */
-export function waitUntilEmpty(parts: ServiceParts, ids: readonly VolumeId[], job: JobControl): Promise<void> {
+export function waitUntilEmpty(deps: ServiceParts, ids: readonly VolumeId[], job: JobControl): Promise<void> {
   const isAffected = (holders: readonly VolumeId[]) => holders.some((id) => ids.includes(id));
-  return waitForMoves(parts, isAffected, job);
+  return waitForMoves(deps, isAffected, job);
 }
 
 /**
@@ -38,36 +38,36 @@ export function waitUntilEmpty(parts: ServiceParts, ids: readonly VolumeId[], jo
  * its copyset is gone, as when several disks were exchanged at once. So such disks are given up, if they are offline
  * now. It also waits for the holes of coded classes to be filled, because a hole no longer moves from its lost volume.
  */
-export function waitUntilRestored(parts: ServiceParts, ids: readonly VolumeId[], job: JobControl): Promise<void> {
+export function waitUntilRestored(deps: ServiceParts, ids: readonly VolumeId[], job: JobControl): Promise<void> {
   const isAffected: MoveFilter = (previous, slots) =>
     previous.some((id) => ids.includes(id)) || slots.some(({ earlier }) => earlier.includes(undefined));
-  return waitForMoves(parts, isAffected, job, new Set(offlineVolumes(parts).map(({ entry }) => entry.id)));
+  return waitForMoves(deps, isAffected, job, new Set(offlineVolumes(deps).map(({ entry }) => entry.id)));
 }
 
-export function waitForAllMoves(parts: ServiceParts, job: JobControl): Promise<void> {
-  return waitForMoves(parts, () => true, job);
+export function waitForAllMoves(deps: ServiceParts, job: JobControl): Promise<void> {
+  return waitForMoves(deps, () => true, job);
 }
 
 /** Follows the repair of all nodes until no partition moves any more. */
-export function followRepair(parts: ServiceParts, options?: CallOptions): AsyncIterable<JobProgress> {
-  const work = (job: JobControl) => waitForAllMoves(parts, job);
-  return parts.jobs.follow(parts.jobs.start({ kind: 'rebalance', unit: 'blocks' }, work), options);
+export function followRepair(deps: ServiceParts, options?: CallOptions): AsyncIterable<JobProgress> {
+  const work = (job: JobControl) => waitForAllMoves(deps, job);
+  return deps.jobs.follow(deps.jobs.start({ kind: 'rebalance', unit: 'blocks' }, work), options);
 }
 
 async function waitForMoves(
-  parts: ServiceParts,
+  deps: ServiceParts,
   isAffected: MoveFilter,
   job: JobControl,
   mayGiveUp: ReadonlySet<VolumeId> = new Set(),
 ): Promise<void> {
-  const { layouts, repair } = parts.storage;
+  const { layouts, repair } = deps.storage;
   const repairedBy = new Map<string, number>();
   const reported = new Set<string>();
-  parts.wakeRepair();
+  deps.wakeRepair();
   for (;;) {
-    const all = await despiteOutages(parts, job, () => layouts.loadAll(job));
+    const all = await despiteOutages(deps, job, () => layouts.loadAll(job));
     const moving = all.flatMap((layout) => holdersOfMoves(layout, isAffected));
-    const reports = new Map([...(await gatherReports(parts, job)), ['', ownReport(parts)]]);
+    const reports = new Map([...(await gatherReports(deps, job)), ['', ownReport(deps)]]);
     for (const [node, { repairedBlocks = 0 }] of reports) {
       job.advance(Math.max(0, repairedBlocks - (repairedBy.get(node) ?? repairedBlocks)));
       repairedBy.set(node, repairedBlocks);
@@ -78,9 +78,9 @@ async function waitForMoves(
       .flatMap(({ shortages = [] }) => shortages)
       .find(({ volume }) => holders.has(volume));
     job.waitFor(short && `room on volume ${short.volume}`);
-    const offlineHolders = () => offlineVolumes(parts).filter(({ entry }) => holders.has(entry.id));
+    const offlineHolders = () => offlineVolumes(deps).filter(({ entry }) => holders.has(entry.id));
     const kept = await giveUpGoneDisks(
-      parts,
+      deps,
       offlineHolders().filter(({ entry }) => mayGiveUp.has(entry.id)),
       job,
     );
@@ -97,7 +97,7 @@ async function waitForMoves(
     }
     const { done = 0, total } = combineRepairs([...reports.values()].flatMap(({ jobs }) => jobs)) ?? {};
     if (total !== undefined) job.expect(total - done);
-    else refuseIfBlocked(parts, holders, kept);
+    else refuseIfBlocked(deps, holders, kept);
     await repair.clock.sleep(pollMs, job);
   }
 }

@@ -44,15 +44,15 @@ export async function refuseWithheld(storage: Storage, call: CallOptions): Promi
 
 /** Implements the operation of the same name. It also covers a volume that `volume add` has just refused. */
 export async function takeVolumes(
-  parts: ServiceParts,
+  deps: ServiceParts,
   { otherSiteIsGone }: { readonly otherSiteIsGone?: boolean },
   call: CallOptions,
 ): Promise<{ readonly volumes: readonly WithheldVolume[] }> {
-  const { kv } = parts.storage.repair;
+  const { kv } = deps.storage.repair;
   const records = await readWithheld(kv, call);
   if (otherSiteIsGone === true) {
     await acceptClaims(kv, call);
-    for (const { volume } of records) await waitUntilOpen(parts, volume, call);
+    for (const { volume } of records) await waitUntilOpen(deps, volume, call);
   }
   return { volumes: records.map(({ volume, atMs }) => ({ volume, usedAtMs: atMs })) };
 }

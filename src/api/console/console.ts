@@ -27,21 +27,21 @@ const commonHeaders = new Map([
   ['x-content-type-options', 'nosniff'],
 ]);
 
-export function createConsole(parts: ConsoleParts): BrowserServer {
-  const proxies = new TrustedProxies(parts.trustedProxies);
-  const sessions = new Sessions(parts);
-  const transfers = new Transfers(parts, sessions);
-  const pages = new Pages(parts);
-  const routes = sessionRoutes({ ...parts, authorizer: transfers.s3Api.authorizer }, sessions);
-  const adminApi = parts.adminApi(sessionGate(parts, sessions, proxies));
-  const { signOn } = parts;
+export function createConsole(deps: ConsoleParts): BrowserServer {
+  const proxies = new TrustedProxies(deps.trustedProxies);
+  const sessions = new Sessions(deps);
+  const transfers = new Transfers(deps, sessions);
+  const pages = new Pages(deps);
+  const routes = sessionRoutes({ ...deps, authorizer: transfers.s3Api.authorizer }, sessions);
+  const adminApi = deps.adminApi(sessionGate(deps, sessions, proxies));
+  const { signOn } = deps;
   const singleSignOn =
-    signOn && import('./single-sign-on.ts').then((it) => new it.SingleSignOn({ ...parts, ...signOn }, sessions));
+    signOn && import('./single-sign-on.ts').then((it) => new it.SingleSignOn({ ...deps, ...signOn }, sessions));
 
   const serve = async (visit: Visit, response: ServerResponse): Promise<void> => {
     const { request, url } = visit;
     if (url.pathname.startsWith(pathPrefix)) return adminApi(request, response);
-    requireSafeTransport(visit, parts.consoleUrl);
+    requireSafeTransport(visit, deps.consoleUrl);
     const hungUp = new AbortController();
     response.once('close', () => hungUp.abort());
     const options = { signal: hungUp.signal };
@@ -57,7 +57,7 @@ export function createConsole(parts: ConsoleParts): BrowserServer {
     if (url.pathname === consolePaths.s3) {
       requireOwnOrigin(visit);
       const user = await sessions.require(visit, options);
-      using _ = parts.running.take(currentTeam());
+      using _ = deps.running.take(currentTeam());
       return await transfers.serve(user, response);
     }
     if (request.method === 'GET' || request.method === 'HEAD') return pages.serve(visit, response);
@@ -69,7 +69,7 @@ export function createConsole(parts: ConsoleParts): BrowserServer {
       const visit = visitOf(request, proxies);
       await serve(visit, response.setHeaders(commonHeaders)).catch((thrown: unknown) => {
         const error = toCopysetError(thrown);
-        if (error.kind === 'bug' && !response.closed) parts.log.error('Console request failed.', { error });
+        if (error.kind === 'bug' && !response.closed) deps.log.error('Console request failed.', { error });
         refuse(visit, response, error);
       });
     },
@@ -78,19 +78,19 @@ export function createConsole(parts: ConsoleParts): BrowserServer {
 }
 
 /** Admits the calls of the admin API that carry a session. They are authorized and audited like signed ones. */
-function sessionGate(parts: ConsoleParts, sessions: Sessions, proxies: TrustedProxies): Gate {
+function sessionGate(deps: ConsoleParts, sessions: Sessions, proxies: TrustedProxies): Gate {
   return (request) => {
     const visit = visitOf(request, proxies);
     const caller = {
       who: 'anonymous',
       source: visit.client.address,
       authenticate: async (options: CallOptions) => {
-        requireSafeTransport(visit, parts.consoleUrl);
+        requireSafeTransport(visit, deps.consoleUrl);
         requireOwnOrigin(visit);
         const { sender } = await sessions.require(visit, options);
         const { identity } = sender;
         caller.who = identity.accessKeyId;
-        return rightsOf({ ...parts, identity, context: contextOf(sender, {}) });
+        return rightsOf({ ...deps, identity, context: contextOf(sender, {}) });
       },
     };
     return caller;

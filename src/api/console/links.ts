@@ -5,13 +5,13 @@ import { seal, unseal } from './seal.ts';
 
 export type Link = { readonly id: string; readonly accessKeyId: string; readonly expiresAtMs: number };
 
-export function linkToken(parts: Pick<ConsoleParts, 'secret' | 'random'>, link: Omit<Link, 'id'>): string {
-  return seal(parts, [hex(parts.random.bytes(8)), link.expiresAtMs, link.accessKeyId].join(' '), 'link');
+export function linkToken(deps: Pick<ConsoleParts, 'secret' | 'random'>, link: Omit<Link, 'id'>): string {
+  return seal(deps, [hex(deps.random.bytes(8)), link.expiresAtMs, link.accessKeyId].join(' '), 'link');
 }
 
 /** Returns undefined if the token is forged or has expired. */
-export function readLink(parts: Pick<ConsoleParts, 'secret' | 'clock'>, token: string): Link | undefined {
-  const [id = '', expiry, ...words] = unseal(parts, token, 'link')?.split(' ') ?? [];
+export function readLink(deps: Pick<ConsoleParts, 'secret' | 'clock'>, token: string): Link | undefined {
+  const [id = '', expiry, ...words] = unseal(deps, token, 'link')?.split(' ') ?? [];
   const expiresAtMs = Number(expiry);
-  return parts.clock.wallMs() < expiresAtMs ? { id, accessKeyId: words.join(' '), expiresAtMs } : undefined;
+  return deps.clock.wallMs() < expiresAtMs ? { id, accessKeyId: words.join(' '), expiresAtMs } : undefined;
 }

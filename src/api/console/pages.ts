@@ -22,12 +22,12 @@ const notBuilt = `The web console is not built. Run this in the directory of Cop
 `;
 
 export class Pages {
-  readonly #parts: Pick<ConsoleParts, 'files' | 'random'>;
+  readonly #deps: Pick<ConsoleParts, 'files' | 'random'>;
   /** The names of assets contain their hash, so they never change. All responses share one copy of each. */
   readonly #assets = new BoundedMap<string, Buffer>(maxCachedFiles);
 
-  constructor(parts: Pick<ConsoleParts, 'files' | 'random'>) {
-    this.#parts = parts;
+  constructor(deps: Pick<ConsoleParts, 'files' | 'random'>) {
+    this.#deps = deps;
   }
 
   async serve(visit: Visit, response: ServerResponse): Promise<void> {
@@ -38,7 +38,7 @@ export class Pages {
     if (!wantsPage || pathname.startsWith('/assets/')) throw new CopysetError('not_found', 'There is no such file');
     const page = await this.#read('/index.html');
     if (page === undefined) return sendText(response, 503, notBuilt);
-    const nonce = Buffer.from(this.#parts.random.bytes(16)).toString('base64');
+    const nonce = Buffer.from(this.#deps.random.bytes(16)).toString('base64');
     response
       .writeHead(200, { 'content-type': 'text/html; charset=utf-8', 'content-security-policy': pagePolicy(nonce) })
       .end(page.toString().replaceAll('CSP_NONCE', nonce));
@@ -69,7 +69,7 @@ export class Pages {
   }
 
   async #read(path: string): Promise<Buffer | undefined> {
-    const bytes = this.#assets.get(path) ?? (await readFile(join(this.#parts.files, path)).catch(ignoreMissing));
+    const bytes = this.#assets.get(path) ?? (await readFile(join(this.#deps.files, path)).catch(ignoreMissing));
     if (bytes !== undefined && path.startsWith('/assets/')) this.#assets.set(path, bytes);
     return bytes;
   }

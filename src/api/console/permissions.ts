@@ -14,14 +14,14 @@ import type { User } from './sessions.ts';
 
 /** An action that this server does not know is not allowed. */
 export async function checkPermissions(
-  parts: ConsoleParts & { readonly authorizer: Authorizer },
+  deps: ConsoleParts & { readonly authorizer: Authorizer },
   { sender }: User,
   permissions: readonly Permission[],
   options: CallOptions,
 ): Promise<boolean[]> {
   const ofS3 = permissions.filter(({ action }) => actions.includes(action as Action));
-  const allowed = await parts.authorizer.allows(sender, ofS3.map(toS3), options);
-  const caller = { ...parts, identity: sender.identity, context: contextOf(sender, {}) };
+  const allowed = await deps.authorizer.allows(sender, ofS3.map(toS3), options);
+  const caller = { ...deps, identity: sender.identity, context: contextOf(sender, {}) };
   const answers: boolean[] = [];
   for (const permission of permissions) {
     const { action, ...input } = permission;

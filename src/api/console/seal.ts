@@ -4,14 +4,14 @@ import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
 import type { ConsoleParts } from './parts.ts';
 
 /** Returns base64url. `label` says what the text is for, and only the same label opens it. */
-export function seal(parts: Pick<ConsoleParts, 'secret' | 'random'>, text: string, label: string): string {
-  const sealed = encrypt(keyOf(parts), { text: utf8(text), label: utf8(label), random: parts.random });
+export function seal(deps: Pick<ConsoleParts, 'secret' | 'random'>, text: string, label: string): string {
+  const sealed = encrypt(keyOf(deps), { text: utf8(text), label: utf8(label), random: deps.random });
   return Buffer.from(sealed).toString('base64url');
 }
 
 /** Returns undefined unless this site has sealed the text with this label. */
-export function unseal(parts: Pick<ConsoleParts, 'secret'>, sealed: string, label: string): string | undefined {
-  const bytes = decrypt(keyOf(parts), Buffer.from(sealed, 'base64url'), utf8(label));
+export function unseal(deps: Pick<ConsoleParts, 'secret'>, sealed: string, label: string): string | undefined {
+  const bytes = decrypt(keyOf(deps), Buffer.from(sealed, 'base64url'), utf8(label));
   return bytes && fromUtf8(bytes);
 }
 

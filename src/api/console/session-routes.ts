@@ -32,50 +32,50 @@ const shareRequest = v.strictObject({ bucket: text, key: text, versionId: maybeT
 
 /** The keys are the method and the path. */
 export function sessionRoutes(
-  parts: ConsoleParts & { readonly authorizer: Authorizer },
+  deps: ConsoleParts & { readonly authorizer: Authorizer },
   sessions: Sessions,
 ): ReadonlyMap<string, Route> {
-  const signIns = new SignIns(parts);
-  const signedOut: SignedOut = { isSignedIn: false, hasSingleSignOn: parts.signOn !== undefined };
+  const signIns = new SignIns(deps);
+  const signedOut: SignedOut = { isSignedIn: false, hasSingleSignOn: deps.signOn !== undefined };
   const routes: Readonly<Record<string, Route>> = {
     [`GET ${consolePaths.session}`]: async (visit, _, options) => {
       const user = await sessions.find(visit, options);
-      return user === undefined ? signedOut : describe(parts, user);
+      return user === undefined ? signedOut : describe(deps, user);
     },
     [`POST ${consolePaths.session}`]: async (visit, response, options) => {
       distrustBody(visit.request);
       const given = await readJson(visit, signIn, 8 * KiB);
       // A link works only once, but people click it again.
       const current = 'link' in given ? await sessions.find(visit, options) : undefined;
-      if (current?.sender.identity.kind === 'root') return describe(parts, current);
+      if (current?.sender.identity.kind === 'root') return describe(deps, current);
       const accessKeyId = await signIns.verify(visit, given, options);
       const user = await sessions.start(visit, { source: { accessKeyId }, durationMs: sessionMs }, response);
-      noteSession(parts, user, 'console:signIn');
-      return describe(parts, user);
+      noteSession(deps, user, 'console:signIn');
+      return describe(deps, user);
     },
     [`DELETE ${consolePaths.session}`]: async (visit, response) => {
       await sessions
-        .end(visit, response, (user) => noteSession(parts, user, 'console:signOut'))
+        .end(visit, response, (user) => noteSession(deps, user, 'console:signOut'))
         .finally(() => signedOut.hasSingleSignOn && setCookie(visit, response, askAgainCookie));
       return signedOut;
     },
     [`POST ${consolePaths.permissions}`]: async (visit, _, options) =>
-      checkPermissions(parts, await sessions.require(visit, options), await readJson(visit, permissions, MiB), options),
+      checkPermissions(deps, await sessions.require(visit, options), await readJson(visit, permissions, MiB), options),
     [`POST ${consolePaths.share}`]: async (visit, _, options) =>
-      share(parts, await sessions.require(visit, options), await readJson(visit, shareRequest), options),
+      share(deps, await sessions.require(visit, options), await readJson(visit, shareRequest), options),
   };
   return new Map(Object.entries(routes));
 }
 
-function describe(parts: ConsoleParts, user: User): Session {
+function describe(deps: ConsoleParts, user: User): Session {
   const { identity } = user.sender;
   return {
     isSignedIn: true,
     name: identity.session?.name ?? identity.accessKeyId,
     expiresAtMs: user.credentials.expiresAtMs,
     isAdministrator: isFullAdministrator(identity, contextOf(user.sender, {})),
-    s3Url: s3UrlOf(parts, user),
-    version: parts.version,
+    s3Url: s3UrlOf(deps, user),
+    version: deps.version,
     places: placesOf(user),
   };
 }

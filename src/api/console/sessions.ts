@@ -51,7 +51,7 @@ export type User = Visit & {
 export type S3Request = { readonly method: string; readonly target: string; readonly headers: readonly HeaderPair[] };
 
 export class Sessions {
-  readonly #parts: ConsoleParts;
+  readonly #deps: ConsoleParts;
   readonly #authenticator: Authenticator;
   readonly #stopping = new AbortController();
   /** The sign-outs that the catalog has yet to record, by the temporary access key id. */
@@ -59,16 +59,16 @@ export class Sessions {
   /** The root key's sessions that began here while the catalog was silent. Only these work without it. */
   readonly #unchecked = new BoundedMap<string, true>(maxRemembered);
 
-  constructor(parts: ConsoleParts) {
-    this.#parts = parts;
-    this.#authenticator = new Authenticator(parts);
+  constructor(deps: ConsoleParts) {
+    this.#deps = deps;
+    this.#authenticator = new Authenticator(deps);
   }
 
   /** Starts a session, and sets its cookie. The caller has verified that the visitor may have it. */
   async start(visit: Visit, grant: Grant, response: ServerResponse): Promise<User> {
-    const credentials = await issueTemporaryCredentials(this.#parts, grant);
+    const credentials = await issueTemporaryCredentials(this.#deps, grant);
     const { accessKeyId, secretAccessKey, sessionToken, expiresAtMs } = credentials;
-    const sealed = seal(this.#parts, [accessKeyId, secretAccessKey, expiresAtMs].join(' '), `cookie ${sessionToken}`);
+    const sealed = seal(this.#deps, [accessKeyId, secretAccessKey, expiresAtMs].join(' '), `cookie ${sessionToken}`);
     const user = await this.#authenticate(visit, credentials, {});
     if (user.sender.identity.kind === 'root') {
       this.#unchecked.set(accessKeyId, true);
@@ -90,12 +90,12 @@ export class Sessions {
     this.#unchecked.delete(id);
     const record = () => this.#recordEnd(visit, credentials, onEnded).finally(() => this.#ending.delete(id));
     const ending = getOrCreate(this.#ending, id, record);
-    if (await settlesWithin(ending, signOutMs, { clock: this.#parts.clock })) return await ending;
+    if (await settlesWithin(ending, signOutMs, { clock: this.#deps.clock })) return await ending;
     throw unrecorded('this node goes on trying; if it stops first, a copy of the cookie stays valid');
   }
 
   async #recordEnd(visit: Visit, credentials: TemporaryCredentials, onEnded: (user: User) => void): Promise<void> {
-    const { endedTokens, clock } = this.#parts;
+    const { endedTokens, clock } = this.#deps;
     const { signal } = this.#stopping;
     const attempt = async () => {
       const user = await this.#userOf(visit, credentials, { signal });
@@ -124,7 +124,7 @@ export class Sessions {
   }
 
   async #mayHaveEnded(user: User, options: CallOptions): Promise<boolean> {
-    const { endedTokens } = this.#parts;
+    const { endedTokens } = this.#deps;
     const token = tokenOf(user);
     if (user.sender.identity.kind !== 'root') return await endedTokens.has(token, options).catch(hideInternals);
     const hasEnded = await endedTokens.hasIfKnown(token, options);
@@ -151,14 +151,14 @@ export class Sessions {
   credentialsOf(visit: Visit): TemporaryCredentials | undefined {
     const [, sealed = '', sessionToken = ''] = /^([^.]*)\.(.*)$/.exec(readCookie(visit, cookie) ?? '') ?? [];
     const [accessKeyId, secretAccessKey = '', expiry] =
-      unseal(this.#parts, sealed, `cookie ${sessionToken}`)?.split(' ') ?? [];
+      unseal(this.#deps, sealed, `cookie ${sessionToken}`)?.split(' ') ?? [];
     if (accessKeyId === undefined) return undefined;
     return { accessKeyId, secretAccessKey, sessionToken, expiresAtMs: Number(expiry) };
   }
 
   /** Signs a request as the user. Policies see the browser's User-Agent. */
   sign({ request, url, credentials }: Omit<User, 'sender'>, { method, target, headers }: S3Request): RequestHead {
-    const { s3, clock } = this.#parts;
+    const { s3, clock } = this.#deps;
     const agent = request.headers['user-agent'];
     const all: HeaderPair[] = [['host', url.host], ...headers];
     if (agent !== undefined) all.push(['user-agent', agent]);
@@ -175,8 +175,8 @@ export class Sessions {
     assignRequestTo(teamOf(identity).team);
     const circumstances = {
       client: visit.client,
-      nowMs: this.#parts.clock.wallMs(),
-      accountId: this.#parts.accountId(),
+      nowMs: this.#deps.clock.wallMs(),
+      accountId: this.#deps.accountId(),
     };
     return { ...visit, credentials, sender: { ...proof, identity, ...circumstances, steps: new StepBudget() } };
   }

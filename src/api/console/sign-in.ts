@@ -13,13 +13,13 @@ import type { Visit } from './visit.ts';
 const attempts = { perAddress: 10, windowMs: 60_000, addresses: 10_000 };
 
 export class SignIns {
-  readonly #parts: ConsoleParts;
+  readonly #deps: ConsoleParts;
   readonly #finder: CredentialFinder;
   readonly #attempts = new BoundedMap<string, { readonly sinceMs: number; count: number }>(attempts.addresses);
 
-  constructor(parts: ConsoleParts) {
-    this.#parts = parts;
-    this.#finder = new CredentialFinder(parts);
+  constructor(deps: ConsoleParts) {
+    this.#deps = deps;
+    this.#finder = new CredentialFinder(deps);
   }
 
   /** Resolves with the id of the visitor's key. Rejects with `access.denied`, or with `busy` after many failures. */
@@ -38,7 +38,7 @@ export class SignIns {
     } catch (error) {
       // The id is left out, because people paste their secret into the wrong field.
       const reason = (error as Error).message;
-      this.#parts.audit.note({
+      this.#deps.audit.note({
         who: 'anonymous',
         action: 'console:signIn',
         result: 'refused',
@@ -50,7 +50,7 @@ export class SignIns {
   }
 
   #windowOf(address: string) {
-    const nowMs = this.#parts.clock.monotonicMs();
+    const nowMs = this.#deps.clock.monotonicMs();
     const known = this.#attempts.get(address);
     if (known !== undefined && nowMs < known.sinceMs + attempts.windowMs) return known;
     const fresh = { sinceMs: nowMs, count: 0 };
@@ -59,8 +59,8 @@ export class SignIns {
   }
 
   async #useLink(token: string, options: CallOptions): Promise<string> {
-    const link = readLink(this.#parts, token);
-    const isNew = link !== undefined && (await this.#parts.endedTokens.end({ ...link, scope: 'links' }, options));
+    const link = readLink(this.#deps, token);
+    const isNew = link !== undefined && (await this.#deps.endedTokens.end({ ...link, scope: 'links' }, options));
     if (isNew === undefined) {
       const details = { hint: 'sign in with the root key and its secret, which work without the catalog' };
       throw new CopysetError('kv.unreachable', 'The catalog cannot record the use of this link now', { details });

@@ -29,14 +29,14 @@ const maxNextLength = 2048;
 const cookie = { name: 'copyset-sign-on', sameSite: 'Lax' } as const;
 
 export class SingleSignOn {
-  readonly #parts: ConsoleParts & SignOnParts;
+  readonly #deps: ConsoleParts & SignOnParts;
   readonly #sessions: Sessions;
   readonly #provider: SignOn;
 
-  constructor(parts: ConsoleParts & SignOnParts, sessions: Sessions) {
-    this.#parts = parts;
+  constructor(deps: ConsoleParts & SignOnParts, sessions: Sessions) {
+    this.#deps = deps;
     this.#sessions = sessions;
-    this.#provider = new SignOn(parts.settings, parts.clock);
+    this.#provider = new SignOn(deps.settings, deps.clock);
   }
 
   /** Serves both paths. The response is always a redirect. */
@@ -48,18 +48,18 @@ export class SingleSignOn {
   }
 
   async #begin(visit: Visit, response: ServerResponse): Promise<string> {
-    const { consoleUrl = visit.url.origin, clock } = this.#parts;
+    const { consoleUrl = visit.url.origin, clock } = this.#deps;
     const asksAgain = readCookie(visit, askAgainCookie) !== undefined;
     const { url, attempt } = await this.#provider.begin(consoleUrl + consolePaths.signOnCallback, { asksAgain });
     const pending: Pending = { ...attempt, next: nextOf(visit), expiresAtMs: clock.wallMs() + attemptMs };
-    const value = seal(this.#parts, JSON.stringify(pending), cookie.name);
+    const value = seal(this.#deps, JSON.stringify(pending), cookie.name);
     setCookie(visit, response, { ...cookie, value, durationMs: attemptMs });
     return url.href;
   }
 
   async #finish(visit: Visit, response: ServerResponse, options: CallOptions): Promise<string> {
-    const { clock, settings, audit, count } = this.#parts;
-    const text = unseal(this.#parts, readCookie(visit, cookie) ?? '', cookie.name);
+    const { clock, settings, audit, count } = this.#deps;
+    const text = unseal(this.#deps, readCookie(visit, cookie) ?? '', cookie.name);
     const pending = text === undefined ? undefined : (JSON.parse(text) as Pending);
     if (pending?.state !== visit.url.searchParams.get('state') || pending.expiresAtMs <= clock.wallMs())
       throw refused('expired', 'This browser has not begun the attempt, or it has taken too long');
@@ -84,8 +84,8 @@ export class SingleSignOn {
   }
 
   async #rolesOf(claims: JwtClaims, options: CallOptions) {
-    const { issuer, clientId } = this.#parts.settings;
-    const candidates = (await this.#parts.listRoles(options)).filter(
+    const { issuer, clientId } = this.#deps.settings;
+    const candidates = (await this.#deps.listRoles(options)).filter(
       (role) => role.state === 'active' && role.issuer === issuer && role.audiences.includes(clientId),
     );
     const roles = candidates.filter((role) => isTrusted(role, claims));
@@ -100,8 +100,8 @@ export class SingleSignOn {
     const result = error.kind === 'request' ? 'refused' : 'failed';
     const { who = 'anonymous', signOn = result === 'failed' ? 'unavailable' : 'refused' } = error.details;
     const entry = { who: String(who), action: 'console:signIn', reason: error.message, source: client.address };
-    this.#parts.audit.note({ ...entry, result });
-    this.#parts.count(result);
+    this.#deps.audit.note({ ...entry, result });
+    this.#deps.count(result);
     return `/?error=${String(signOn)}`;
   }
 }

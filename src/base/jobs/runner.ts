@@ -126,7 +126,7 @@ export class JobRunner {
   }
 }
 
-type JobParts = Pick<RunnerOptions, 'clock' | 'log'> & {
+type JobDependencies = Pick<RunnerOptions, 'clock' | 'log'> & {
   readonly name: string;
   readonly subject: Subject;
   readonly rules: JobRules;
@@ -145,14 +145,14 @@ type Failures = {
 /** All times in this class are monotonic. */
 class RunningJob implements BackgroundJob {
   readonly ended: Promise<void>;
-  readonly #parts: JobParts;
+  readonly #deps: JobDependencies;
   readonly #stop = new AbortController();
   #alarm = new AbortController();
   #round: { readonly beganAtMs: number; advancedAtMs: number } | undefined;
   #failures: Failures | undefined;
 
-  constructor(parts: JobParts) {
-    this.#parts = parts;
+  constructor(deps: JobDependencies) {
+    this.#deps = deps;
     this.ended = this.#run();
   }
 
@@ -161,7 +161,7 @@ class RunningJob implements BackgroundJob {
   }
 
   async stop(): Promise<void> {
-    this.#stop.abort(new CopysetError('closed', `${this.#parts.name} is stopping`));
+    this.#stop.abort(new CopysetError('closed', `${this.#deps.name} is stopping`));
     this.wake();
     await this.ended;
   }
@@ -171,7 +171,7 @@ class RunningJob implements BackgroundJob {
   }
 
   trouble(): FailingJob | undefined {
-    const { clock, rules, mayRun } = this.#parts;
+    const { clock, rules, mayRun } = this.#deps;
     if (!mayRun()) return undefined;
     const failures = this.#failures;
     if (this.#round !== undefined) {
@@ -188,7 +188,7 @@ class RunningJob implements BackgroundJob {
   }
 
   #describe(code: FailingJob['code'], message: string): FailingJob {
-    const { name, subject } = this.#parts;
+    const { name, subject } = this.#deps;
     const reason = withoutPasswords(message)
       .replaceAll(/[\s\p{Cc}]+/gu, ' ')
       .slice(0, maxReasonLength);
@@ -197,7 +197,7 @@ class RunningJob implements BackgroundJob {
   }
 
   async #run(): Promise<void> {
-    const { clock, rules, round, mayRun } = this.#parts;
+    const { clock, rules, round, mayRun } = this.#deps;
     const { signal } = this.#stop;
     const control = { mayContinue: mayRun, noteProgress: () => this.#noteProgress() };
     if (rules.firstPauseMs !== undefined) await this.#pause(rules.firstPauseMs);
@@ -220,14 +220,14 @@ class RunningJob implements BackgroundJob {
   #noteProgress(): void {
     const round = this.#round;
     if (round === undefined) return;
-    const { clock, rules } = this.#parts;
+    const { clock, rules } = this.#deps;
     round.advancedAtMs = clock.monotonicMs();
     if (rules.isEndless === true && round.advancedAtMs - round.beganAtMs >= reportAfterMs) this.#failures = undefined;
   }
 
   /** A failure that repeats is logged only once. */
   #noteFailure(thrown: unknown, beganAtMs: number): void {
-    const { name, subject, clock, log } = this.#parts;
+    const { name, subject, clock, log } = this.#deps;
     const error = toCopysetError(thrown);
     if (error.message !== this.#failures?.error.message)
       log.warn('Background job failed and will be tried again.', { ...subject, job: name, error: thrown });
@@ -237,7 +237,7 @@ class RunningJob implements BackgroundJob {
   }
 
   #nextPauseMs(): number {
-    const { pauseMs, retryMs, isUrgent } = this.#parts.rules;
+    const { pauseMs, retryMs, isUrgent } = this.#deps.rules;
     const usualMs = typeof pauseMs === 'number' ? pauseMs : pauseMs();
     if (this.#failures === undefined) return usualMs;
     const firstMs = retryMs ?? Math.min(usualMs, maxDefaultRetryMs);
@@ -251,6 +251,6 @@ class RunningJob implements BackgroundJob {
 
   /** The sleep rejects when the job is woken or stopped. */
   #pause(ms: number): Promise<void> {
-    return this.#parts.clock.sleep(ms, { signal: this.#alarm.signal }).catch(throwIfBug);
+    return this.#deps.clock.sleep(ms, { signal: this.#alarm.signal }).catch(throwIfBug);
   }
 }

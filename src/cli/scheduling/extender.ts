@@ -13,7 +13,7 @@ import { isCopysetError } from '../../base/errors.ts';
 import { parseJsonWithin } from '../../base/text/json.ts';
 import { KiB } from '../../base/units.ts';
 import { type DataLocation, type DataSet, nodesByMachine } from './data-set.ts';
-import { type CacheParts, LocationCache } from './location-cache.ts';
+import { type CacheDependencies, LocationCache } from './location-cache.ts';
 import { validate } from './validate.ts';
 
 const dataSetAnnotation = 'copyset.io/dataset';
@@ -52,7 +52,7 @@ export function scoreMachines(location: DataLocation | undefined, machines: read
   });
 }
 
-export type ExtenderOptions = Omit<CacheParts, 'signal'> & {
+export type ExtenderOptions = Omit<CacheDependencies, 'signal'> & {
   readonly listen: { readonly host: string; readonly port: number };
   /** The label of Kubernetes nodes that names their zone. */
   readonly zoneLabel: string;
@@ -60,9 +60,9 @@ export type ExtenderOptions = Omit<CacheParts, 'signal'> & {
 
 export type Extender = AsyncDisposable & { readonly url: string };
 
-export async function startExtender({ listen: address, zoneLabel, ...parts }: ExtenderOptions): Promise<Extender> {
+export async function startExtender({ listen: address, zoneLabel, ...deps }: ExtenderOptions): Promise<Extender> {
   const stopping = new AbortController();
-  const cache = new LocationCache({ ...parts, signal: stopping.signal });
+  const cache = new LocationCache({ ...deps, signal: stopping.signal });
   const app = new Hono();
   app.post('/prioritize', bodyLimit({ maxSize: maxBodyBytes }), async (context) => {
     const body = parseJsonWithin(await context.req.text(), bodyLimits);
@@ -73,11 +73,11 @@ export async function startExtender({ listen: address, zoneLabel, ...parts }: Ex
     const annotation = Pod.metadata.annotations?.[dataSetAnnotation];
     const dataSet = annotation === undefined ? undefined : parseDataSet(annotation);
     if (annotation !== undefined && dataSet === undefined)
-      parts.log.warn(`The annotation ${dataSetAnnotation} must be s3://BUCKET/PREFIX.`, { pod: Pod.metadata.name });
+      deps.log.warn(`The annotation ${dataSetAnnotation} must be s3://BUCKET/PREFIX.`, { pod: Pod.metadata.name });
     return context.json(scoreMachines(dataSet && (await cache.find(dataSet)), machines ?? []));
   });
   app.onError((error, context) => {
-    parts.log.warn('A request of the scheduler failed.', { error });
+    deps.log.warn('A request of the scheduler failed.', { error });
     if (error instanceof HTTPException) return error.getResponse();
     return context.text(error.message, error instanceof SyntaxError || isCopysetError(error) ? 400 : 500);
   });

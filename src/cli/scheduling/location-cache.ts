@@ -34,21 +34,25 @@ type Entry = {
 };
 
 /** The signal ends all lookups. */
-export type CacheParts = CallOptions & { readonly admin: LocalityService; readonly clock: Clock; readonly log: Log };
+export type CacheDependencies = CallOptions & {
+  readonly admin: LocalityService;
+  readonly clock: Clock;
+  readonly log: Log;
+};
 
 export class LocationCache {
-  readonly #parts: CacheParts;
+  readonly #deps: CacheDependencies;
   /** In the order in which the lookups began. */
   readonly #entries = new BoundedMap<string, Entry>(cacheLimits.dataSets);
   #lookups = 0;
 
-  constructor(parts: CacheParts) {
-    this.#parts = parts;
+  constructor(deps: CacheDependencies) {
+    this.#deps = deps;
   }
 
   /** Returns undefined if the location is unknown. Never rejects; failures are logged. */
   async find(dataSet: DataSet): Promise<DataLocation | undefined> {
-    const { clock, log } = this.#parts;
+    const { clock, log } = this.#deps;
     const name = `s3://${dataSet.bucket}/${dataSet.key}`;
     let entry = this.#entries.get(name);
     const isFresh = entry !== undefined && clock.monotonicMs() - entry.startedMs < cacheLimits.keepMs;
@@ -70,7 +74,7 @@ export class LocationCache {
       entry.location = location;
     });
     const entry: Entry = {
-      startedMs: this.#parts.clock.monotonicMs(),
+      startedMs: this.#deps.clock.monotonicMs(),
       lookup,
       location: this.#entries.get(name)?.location,
     };
@@ -79,7 +83,7 @@ export class LocationCache {
   }
 
   async #locate(name: string, dataSet: DataSet): Promise<DataLocation | undefined> {
-    const { admin, clock, log, signal } = this.#parts;
+    const { admin, clock, log, signal } = this.#deps;
     using limit = deadline(clock, cacheLimits.lookupMs, 'the lookup', { signal });
     try {
       return await locateDataSet(admin, dataSet, { maxPages: cacheLimits.pages, signal: limit.signal });

@@ -65,7 +65,7 @@ export async function copyVersion(copy: VersionCopy, context: TransferContext): 
 
 async function write(
   copy: VersionCopy,
-  { object, checksum }: Omit<Parts, 'parts'>,
+  { object, checksum }: Omit<MultipartObject, 'parts'>,
   context: TransferContext,
 ): Promise<Copied> {
   const { source, name, version } = copy;
@@ -159,9 +159,9 @@ async function* readAndHash(
   if (last !== undefined) yield last;
 }
 
-type Parts = WithChecksum & { readonly object: S3NewObject; readonly parts: readonly ObjectPart[] };
+type MultipartObject = WithChecksum & { readonly object: S3NewObject; readonly parts: readonly ObjectPart[] };
 
-async function copyParts(copy: VersionCopy, wanted: Parts, context: TransferContext): Promise<Copied> {
+async function copyParts(copy: VersionCopy, wanted: MultipartObject, context: TransferContext): Promise<Copied> {
   const { client, states } = context;
   // The source's checksum of a part is used only if the object has a composite checksum.
   const storedOf = (part: ObjectPart) => (wanted.checksum?.parts === undefined ? undefined : part.checksum);
@@ -198,7 +198,7 @@ async function copyParts(copy: VersionCopy, wanted: Parts, context: TransferCont
  * Whether the checksums of the bytes that were sent combine to the checksum that the source has stored. Returns
  * undefined if that cannot be told. A composite checksum may differ just because the parts do.
  */
-async function hasChecksumOfSource({ parts, checksum }: Parts, actual: readonly (S3Checksum | undefined)[]) {
+async function hasChecksumOfSource({ parts, checksum }: MultipartObject, actual: readonly (S3Checksum | undefined)[]) {
   if (checksum === undefined) return undefined;
   const { kind, digest } = checksum;
   const pieces = parts.flatMap(({ from, to }, at) =>
@@ -251,7 +251,11 @@ async function copyPart(
 /** An upload that was started or resumed. `checksum` is undefined if the upload uses no checksum. */
 type OpenUpload = WithChecksum & { readonly upload: S3UploadPath; readonly uploaded: UploadedParts };
 
-async function beginOrResume(copy: VersionCopy, wanted: Parts, context: TransferContext): Promise<OpenUpload> {
+async function beginOrResume(
+  copy: VersionCopy,
+  wanted: MultipartObject,
+  context: TransferContext,
+): Promise<OpenUpload> {
   const { states, partBytes } = context;
   const name = stateName(copy, context);
   const fence = context.client.fences?.get(copy.target.bucket);
@@ -275,7 +279,7 @@ async function beginOrResume(copy: VersionCopy, wanted: Parts, context: Transfer
 }
 
 /** Starts a multipart upload. If the target does not support the checksum algorithm, the upload uses no checksum. */
-async function createUpload(target: S3Path, { object, checksum }: Parts, { client }: TransferContext) {
+async function createUpload(target: S3Path, { object, checksum }: MultipartObject, { client }: TransferContext) {
   if (checksum !== undefined) {
     try {
       const announced = { kind: checksum.kind, isComposite: checksum.parts !== undefined };

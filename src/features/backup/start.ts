@@ -11,7 +11,7 @@ import { isAnyVolumeNearlyFull } from '../../store/replica/nearly-full.ts';
 import { Keys } from './repository/seal.ts';
 import { Backups } from './service/backups.ts';
 import { shareMachine } from './service/machines.ts';
-import type { BackupParts, BackupSettings } from './service/parts.ts';
+import type { BackupDependencies, BackupSettings } from './service/parts.ts';
 import { Repositories } from './service/repositories.ts';
 import { followAccountId } from './service/restore-store.ts';
 
@@ -28,13 +28,13 @@ export function comparedBackupKey({ backupSecret }: BackupSettings): Readonly<Re
 }
 
 export async function startBackups(
-  host: Host<Settings> & Pick<BackupParts, 'addBucket'>,
+  host: Host<Settings> & Pick<BackupDependencies, 'addBucket'>,
   call: CallOptions,
 ): Promise<Feature<BackupService>> {
   const { options, stack, account, dataKey, jobs, cluster, log } = host;
   // Each node of a site stores the root key itself, and a restore could replace it on only one of them.
   const isAlone = options.catalog === undefined;
-  const parts: BackupParts = {
+  const deps: BackupDependencies = {
     settings: options,
     context: host.storage.context,
     addBucket: host.addBucket,
@@ -56,13 +56,13 @@ export async function startBackups(
     isCoordinator: () => host.duties.isCoordinator(),
   };
   if (cluster !== undefined) {
-    cluster.onSettings((each) => followAccountId(parts, each));
-    await followAccountId(parts, call);
+    cluster.onSettings((each) => followAccountId(deps, each));
+    await followAccountId(deps, call);
   }
   host.runner.every('removal of backup caches', { on: 'every-node', withOldCatalog: 'run', pauseMs: dayMs }, () =>
-    parts.repositories.removeUnused(systemClock.wallMs()),
+    deps.repositories.removeUnused(systemClock.wallMs()),
   );
-  const backups = new Backups(parts, host.runner);
+  const backups = new Backups(deps, host.runner);
   stack.defer(() => backups.stop());
   return {
     service: backups.service,

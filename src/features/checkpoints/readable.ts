@@ -10,9 +10,9 @@ import { findLostIn } from '../../store/maintenance/loss-search.ts';
 /** Rejects with `block.unavailable` if a file of one of these checkpoints is known to be unreadable. */
 export type RequireReadable = (bucket: BucketRecord, paths: Iterable<string>, call: CallOptions) => Promise<void>;
 
-export type ReadableParts = Pick<Host, 'storage'> & Partial<Pick<Host, 'cluster'>>;
+export type ReadableDependencies = Pick<Host, 'storage'> & Partial<Pick<Host, 'cluster'>>;
 
-export function readabilityCheck({ storage, cluster }: ReadableParts): RequireReadable {
+export function readabilityCheck({ storage, cluster }: ReadableDependencies): RequireReadable {
   return async (bucket, paths, call) => {
     // The reports say which blocks the other nodes cannot read.
     await cluster?.reports(call);

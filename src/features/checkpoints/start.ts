@@ -5,9 +5,11 @@ import type { JobRules } from '../../base/jobs/runner.ts';
 import { dayMs } from '../../base/units.ts';
 import { checkpointHealth } from './health.ts';
 import { CheckpointPasses, roundPauseMs } from './passes.ts';
-import { type ReadableParts, readabilityCheck } from './readable.ts';
+import { type ReadableDependencies, readabilityCheck } from './readable.ts';
 
-export function startCheckpoints(host: ReadableParts & Pick<Host, 'stack' | 'runner' | 'log' | 'metrics'>): Feature {
+export function startCheckpoints(
+  host: ReadableDependencies & Pick<Host, 'stack' | 'runner' | 'log' | 'metrics'>,
+): Feature {
   const { stack, storage, runner, log, metrics } = host;
   const { context } = storage;
   const passes = new CheckpointPasses({ context, log, metrics, requireReadable: readabilityCheck(host) });

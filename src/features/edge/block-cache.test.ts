@@ -25,11 +25,11 @@ const held = (cache: BlockCache) => [1, 2, 3, 4, 5].filter((number) => cache.has
 
 function open(disk: Disk, blocks: number, clock = systemClock, maxBlocks = 100): Promise<BlockCache> {
   const log = createLog({ level: 'error', clock, write: () => undefined });
-  const parts = {
+  const deps = {
     memory: new BlockMemory({ budgetBytes: 0 }),
     verified: new VerifiedPlaces({ clock, lifetimeMs: 60_000 }),
   };
-  return BlockCache.open({ ...parts, disk, clock, log, maxBlocks, budgetBytes: blocks * spaceFor(bytes) });
+  return BlockCache.open({ ...deps, disk, clock, log, maxBlocks, budgetBytes: blocks * spaceFor(bytes) });
 }
 
 test('evicts the block that was used least recently, also after a restart, and never a pinned one', async () => {

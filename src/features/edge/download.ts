@@ -24,7 +24,7 @@ export type Read = CallOptions &
   Pick<ObjectReader, 'info' | 'range'> &
   Pick<ObjectContext, 'memory'> & { readonly path: ObjectPath };
 
-type Parts = {
+type Dependencies = {
   readonly context: ObjectContext;
   readonly fetcher: Fetcher;
   /** The downloads that are fetching blocks. They share the room for reading ahead. */
@@ -38,16 +38,16 @@ const maxCheckedBlocks = 1_024;
 const maxReadAttempts = 3;
 
 export class Download {
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   readonly #read: Read;
 
-  constructor(parts: Parts, read: Read) {
-    this.#parts = parts;
+  constructor(deps: Dependencies, read: Read) {
+    this.#deps = deps;
     this.#read = read;
   }
 
   async *pieces(options?: PieceOptions): AsyncGenerator<Piece> {
-    const { fetcher, cold, aheadBytes, countCached } = this.#parts;
+    const { fetcher, cold, aheadBytes, countCached } = this.#deps;
     const read = this.#read;
     const missing = await this.#findMissing();
     // `#load` fetches the first block of the range, and does not lose it if the cache cannot store it.
@@ -78,7 +78,7 @@ export class Download {
 
   /** Reads the part of the range that lies in these consecutive blocks. An evicted block is fetched again. */
   readerOf(wanted: readonly DataBlock[]): ObjectBody {
-    const { context, fetcher } = this.#parts;
+    const { context, fetcher } = this.#deps;
     const { cache } = fetcher;
     const { memory, path, version, info, signal } = this.#read;
     const readBlock: BlockStore['read'] = async ({ name }, { range, ...call } = {}) => {
@@ -112,7 +112,7 @@ export class Download {
 
   /** Marks the cached blocks as used, so that those that are fetched do not evict them. Returns the first other one. */
   async #findMissing(): Promise<DataBlock | undefined> {
-    const { fetcher } = this.#parts;
+    const { fetcher } = this.#deps;
     const read = this.#read;
     let first: DataBlock | undefined;
     let checked = 0;
@@ -131,7 +131,7 @@ export class Download {
    * Disposing of the result ends the reservation, which must outlast the piece until its last slice is sent.
    */
   async #load(block: DataBlock): Promise<(Disposable & { readonly piece: Piece }) | undefined> {
-    const { context, fetcher } = this.#parts;
+    const { context, fetcher } = this.#deps;
     const { memory, signal, version } = this.#read;
     const load = () => (this.#isFirst(block) ? fetcher.loadNow(block, { signal }) : fetcher.load(block, { signal }));
     let content = await load();

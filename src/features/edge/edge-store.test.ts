@@ -8,8 +8,8 @@ test("an edge's store refers writes to the upstream, and reads of a bucket that 
   const [bucket, key, headers] = ['models', 'key', { metadata: {} }];
   await store.createBucket(bucket);
   // Only downloads use the fetcher.
-  const parts = { context, fetcher: undefined as never, freeBytes: () => 0, serves: () => false };
-  const edge = createEdgeStore(parts, () => expect.unreachable('only the S3 API forwards requests'));
+  const deps = { context, fetcher: undefined as never, freeBytes: () => 0, serves: () => false };
+  const edge = createEdgeStore(deps, () => expect.unreachable('only the S3 API forwards requests'));
   const calls = [
     () => edge.get(bucket, key),
     () => edge.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1 }),

@@ -59,7 +59,7 @@ const saveOrderEveryMs = 5 * 60_000;
 /** `status` reports a view that is older than this, although the upstream answers. */
 const oldViewMs = 5 * 60_000;
 
-type Parts = Pick<EdgeOptions, 'token' | 'runner' | 'publicMaxAgeMs'> & {
+type Dependencies = Pick<EdgeOptions, 'token' | 'runner' | 'publicMaxAgeMs'> & {
   readonly fetcher: Fetcher;
   readonly view: View;
   readonly pins: Pins;
@@ -98,10 +98,10 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   const pins = await Pins.open({ ...options, kv, fetcher, view, edgeName: token.name });
   stack.defer(() => pins.stop());
   membership?.serve(memberHandlers(fetcher));
-  const parts = { token, runner, fetcher, view, pins, membership, publicMaxAgeMs: options.publicMaxAgeMs };
+  const deps = { token, runner, fetcher, view, pins, membership, publicMaxAgeMs: options.publicMaxAgeMs };
   const onRemoved = () => pins.planLocally().then(() => cache.evict());
   view.start({
-    report: () => reportOf(parts),
+    report: () => reportOf(deps),
     request: () => ({ member: membership?.info() }),
     onAnswer: async (answer) => {
       bases.noteAnswer(answer);
@@ -124,17 +124,17 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   const freeBytes = () => budgetBytes - pins.space.takenBytes;
   const serves = (bucket: string) => view.ageMsOf(bucket) !== undefined;
   return {
-    store: createEdgeStore({ context, fetcher, freeBytes, serves }, forwardFrom(parts, options)),
+    store: createEdgeStore({ context, fetcher, freeBytes, serves }, forwardFrom(deps, options)),
     view,
-    status: () => statusOf(parts),
+    status: () => statusOf(deps),
     evictedBytes: () => cache.evictedBytes,
-    warmEdge: (input, call = {}) => warm({ ...parts, jobs }, input, call),
+    warmEdge: (input, call = {}) => warm({ ...deps, jobs }, input, call),
   };
 }
 
 const catchUpMs = 10_000;
 
-function forwardFrom({ fetcher: { upstream }, view }: Parts, options: EdgeOptions): Forward {
+function forwardFrom({ fetcher: { upstream }, view }: Dependencies, options: EdgeOptions): Forward {
   const awaitForwarded = async ({ bucket }: { readonly bucket: string }, call: CallOptions = {}) => {
     using limit = deadline(options.clock, catchUpMs, 'catching up with the upstream', call);
     // The write is durable at the upstream, so the client must learn that it has succeeded even if the view stays old.
@@ -151,7 +151,7 @@ function forwardFrom({ fetcher: { upstream }, view }: Parts, options: EdgeOption
 }
 
 async function* warm(
-  { view, pins, jobs, fetcher }: Parts & { readonly jobs: Jobs },
+  { view, pins, jobs, fetcher }: Dependencies & { readonly jobs: Jobs },
   { action, ...pin }: Parameters<Edge['warmEdge']>[0],
   options: CallOptions,
 ): ReturnType<Edge['warmEdge']> {
@@ -168,31 +168,31 @@ async function* warm(
   yield { ...request, id: action, state: 'done', done: bytes - missingBytes, total: bytes, startedAtMs: 0 };
 }
 
-function usageOf({ fetcher: { cache, upstream }, pins }: Parts, list = pins.list()) {
+function usageOf({ fetcher: { cache, upstream }, pins }: Dependencies, list = pins.list()) {
   const sum = (field: 'bytes' | 'missingBytes') => list.reduce((total, pin) => total + pin[field], 0);
   const { budgetBytes, usedBytes } = cache;
   const { savedBytes } = upstream;
   return { budgetBytes, usedBytes, savedBytes, pinnedBytes: sum('bytes'), missingBytes: sum('missingBytes') };
 }
 
-function sourcesOf({ fetcher: { upstream, fleet, fromDiskBytes } }: Parts) {
+function sourcesOf({ fetcher: { upstream, fleet, fromDiskBytes } }: Dependencies) {
   return { site: upstream.receivedBytes, members: fleet?.receivedBytes ?? 0, disk: fromDiskBytes };
 }
 
-function reportOf(parts: Parts) {
-  const { site, members, disk } = sourcesOf(parts);
+function reportOf(deps: Dependencies) {
+  const { site, members, disk } = sourcesOf(deps);
   return {
-    ...usageOf(parts),
-    pins: parts.pins.report(),
+    ...usageOf(deps),
+    pins: deps.pins.report(),
     fromSiteBytes: site,
     fromMembersBytes: members,
     fromDiskBytes: disk,
-    isDiskFailing: (parts.fetcher.cache.failure ?? parts.view.failure) !== undefined,
+    isDiskFailing: (deps.fetcher.cache.failure ?? deps.view.failure) !== undefined,
   };
 }
 
-function statusOf(parts: Parts): ReturnType<Edge['status']> {
-  const { token, fetcher, view, pins } = parts;
+function statusOf(deps: Dependencies): ReturnType<Edge['status']> {
+  const { token, fetcher, view, pins } = deps;
   const { failure, addresses, receivedBytes } = fetcher.upstream;
   const state = view.isRemoved ? 'removed' : failure === undefined ? 'connected' : 'disconnected';
   const [buckets, list] = [view.buckets(), pins.list()];
@@ -202,12 +202,12 @@ function statusOf(parts: Parts): ReturnType<Edge['status']> {
     removed: `Edge ${token.name} was removed at its upstream, and has deleted its data.`,
   }[state];
   const facts = { edge: token.name, summary, state, upstream: addresses, buckets, pins: list, receivedBytes } as const;
-  const issues = [...problemsOf(parts), ...jobIssues(parts.runner.failing())];
-  const sharing = { bytesFrom: sourcesOf(parts), fleet: parts.membership?.status() };
-  return { ...facts, ...sharing, ...usageOf(parts, list), issues, problems: messagesOf(issues, 'problem') };
+  const issues = [...problemsOf(deps), ...jobIssues(deps.runner.failing())];
+  const sharing = { bytesFrom: sourcesOf(deps), fleet: deps.membership?.status() };
+  return { ...facts, ...sharing, ...usageOf(deps, list), issues, problems: messagesOf(issues, 'problem') };
 }
 
-function problemsOf({ fetcher: { upstream, cache }, view, pins, publicMaxAgeMs }: Parts): Issue[] {
+function problemsOf({ fetcher: { upstream, cache }, view, pins, publicMaxAgeMs }: Dependencies): Issue[] {
   if (view.isRemoved)
     return [issue('edge.removed', {}, 'To use this machine again, start it with a new token from `copyset edge add`.')];
   const old = view.buckets().filter(({ viewAgeMs = 0 }) => viewAgeMs > oldViewMs && upstream.failure === undefined);

@@ -48,7 +48,7 @@ export type Plans = {
 /** A pinned block takes about three times as much memory as one that is only cached. */
 export const maxPinnedBlocks = maxCachedBlocks / 2;
 
-type Parts = { readonly kv: Kv; readonly fetcher: Fetcher; readonly clock: Clock };
+type Dependencies = { readonly kv: Kv; readonly fetcher: Fetcher; readonly clock: Clock };
 
 /** With `isLocal`, no manifest is fetched. `maxBytes` is the disk space that all pins may take. */
 export type PlanOptions = CallOptions & { readonly isLocal: boolean; readonly maxBytes: number };
@@ -57,13 +57,13 @@ export function noPlans(): Plans {
   return { plans: [], blocks: new Map(), takenBytes: 0, neededBytes: 0 };
 }
 
-export async function planPins(parts: Parts, pins: readonly Pin[], options: PlanOptions): Promise<Plans> {
+export async function planPins(deps: Dependencies, pins: readonly Pin[], options: PlanOptions): Promise<Plans> {
   const all = noPlans();
-  for (const pin of pins) all.plans.push(await addPin(parts, pin, all, options));
+  for (const pin of pins) all.plans.push(await addPin(deps, pin, all, options));
   return all;
 }
 
-async function addPin({ kv, fetcher, clock }: Parts, pin: Pin, all: Plans, options: PlanOptions): Promise<Plan> {
+async function addPin({ kv, fetcher, clock }: Dependencies, pin: Pin, all: Plans, options: PlanOptions): Promise<Plan> {
   const bucket = (await readRecord(kv, bucketCodec, bucketKey(pin.bucket), options))?.record;
   const lacking = { unknownBytes: 0, excessBytes: 0, uncacheableBytes: 0 };
   const own = new Map<BlockName, Wanted>();

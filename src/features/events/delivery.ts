@@ -23,7 +23,7 @@ import type { Entry, Kv } from '../../store/kv/kv.ts';
 import { eventMessage, type Sender } from './message.ts';
 import type { Failure, Webhook } from './webhook.ts';
 
-export type DeliveryParts = {
+export type DeliveryDependencies = {
   readonly kv: Kv;
   readonly clock: Clock;
   readonly name: string;
@@ -41,13 +41,13 @@ const minPauseMs = 250;
 const maxPauseMs = 30_000;
 
 export class Delivery {
-  readonly #parts: DeliveryParts;
+  readonly #deps: DeliveryDependencies;
   readonly #permits = new TeamSemaphore('events', requests);
   /** The teams that have waiting events. */
   #teams = new Map<string, TeamDelivery>();
 
-  constructor(parts: DeliveryParts) {
-    this.#parts = parts;
+  constructor(deps: DeliveryDependencies) {
+    this.#deps = deps;
   }
 
   /** Why events are left in the queue. */
@@ -56,12 +56,12 @@ export class Delivery {
   }
 
   round(call: CallOptions, control: RoundControl): Promise<void> {
-    const { kv, clock, name } = this.#parts;
+    const { kv, clock, name } = this.#deps;
     const deliver = async (delivery: TeamDelivery) => {
       while (control.mayContinue() && (await delivery.sendPage(call))) control.noteProgress();
     };
     const deliveryOf = (team: string) =>
-      this.#teams.get(team) ?? new TeamDelivery({ ...this.#parts, team, permits: this.#permits });
+      this.#teams.get(team) ?? new TeamDelivery({ ...this.#deps, team, permits: this.#permits });
     const findTasks = async () => {
       this.#teams = new Map((await namesIn(kv, eventsFor(name), call)).map((team) => [team, deliveryOf(team)]));
       return [...this.#teams].map(([team, delivery]) => ({ team, run: () => deliver(delivery) }));
@@ -72,25 +72,25 @@ export class Delivery {
   }
 }
 
-type TeamParts = DeliveryParts & { readonly team: string; readonly permits: TeamSemaphore };
+type TeamDependencies = DeliveryDependencies & { readonly team: string; readonly permits: TeamSemaphore };
 
 class TeamDelivery {
   /** Why events are left in the queue. */
   error: string | undefined;
-  readonly #parts: TeamParts;
+  readonly #deps: TeamDependencies;
   /** Set while refused events are passed over: where to continue, and when to return to the beginning. */
   #skip: { from: Uint8Array; readonly untilMs: number } | undefined;
   /** The number of pages in a row of which nothing was accepted, and of passes in a row that have left events. */
   #failedPages = 0;
   #failedPasses = 0;
 
-  constructor(parts: TeamParts) {
-    this.#parts = parts;
+  constructor(deps: TeamDependencies) {
+    this.#deps = deps;
   }
 
   /** Sends one page, and waits if that has failed. Resolves with true if there is more to do at once. */
   async sendPage(options: CallOptions): Promise<boolean> {
-    const { kv, clock, name, team } = this.#parts;
+    const { kv, clock, name, team } = this.#deps;
     const { from, to } = eventsOfTeam({ webhook: name, team });
     const { entries, more } = await kv.range({ from: this.#skip?.from ?? from, to, limit: pageSize }, options);
     const { accepted, failure } = await this.#sendAll(entries, options);
@@ -112,7 +112,7 @@ class TeamDelivery {
   }
 
   async #sendAll(entries: readonly Entry[], options: CallOptions) {
-    const { webhook, sender, permits } = this.#parts;
+    const { webhook, sender, permits } = this.#deps;
     const events = entries.map((entry) => ({ ...entry, record: eventCodec.decode(entry.value) }));
     const byObject = Map.groupBy(events, ({ record }) => `${record.bucket}/${record.key}`);
     const accepted: Uint8Array[] = [];

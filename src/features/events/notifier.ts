@@ -16,7 +16,7 @@ import { type Sender, timeOf } from './message.ts';
 import { findQueues, hasDroppedLately, oldestEvent, trimQueue } from './queues.ts';
 import { Webhook, type WebhookSettings } from './webhook.ts';
 
-export type NotifierParts = {
+export type NotifierDependencies = {
   readonly kv: Kv;
   readonly clock: Clock;
   /** The date by which events become too old. By default, that of `clock`. */
@@ -38,14 +38,14 @@ const maxCountPauseMs = 30_000;
 const lateMs = 60_000;
 
 export class Notifier {
-  readonly #parts: NotifierParts;
+  readonly #deps: NotifierDependencies;
   readonly #deliveries = new Map<string, Delivery>();
   readonly #stack = new AsyncDisposableStack();
 
-  constructor(parts: NotifierParts) {
-    this.#parts = parts;
-    const { kv, clock, sender, runner } = parts;
-    for (const settings of parts.webhooks) {
+  constructor(deps: NotifierDependencies) {
+    this.#deps = deps;
+    const { kv, clock, sender, runner } = deps;
+    for (const settings of deps.webhooks) {
       const { name } = settings;
       const webhook = this.#stack.adopt(new Webhook(settings, clock), (each) => each.close());
       const delivery = new Delivery({ kv, clock, name, webhook, sender });
@@ -56,7 +56,7 @@ export class Notifier {
       jobs.every('delivery of events', rules, (call, control) => delivery.round(call, control));
     }
     // Without webhooks, events can only come from rules that another site or a backup has brought.
-    const pauseMs = parts.webhooks.length === 0 ? 10_000 : 1_000;
+    const pauseMs = deps.webhooks.length === 0 ? 10_000 : 1_000;
     // Clients can write to an old catalog, so its queues need their limit too.
     this.#stack.use(
       runner.every('event queues', { on: 'coordinator', withOldCatalog: 'run', pauseMs }, (call) =>
@@ -71,7 +71,7 @@ export class Notifier {
 
   /** The report comes from the catalog, so all nodes give the same one. */
   async report(options: CallOptions): Promise<{ webhooks: WebhookStatus[]; issues: Issue[] }> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock } = this.#deps;
     const webhooks: WebhookStatus[] = [];
     for (const name of await this.#names(options)) {
       const queue = (await readRecord(kv, eventQueueCodec, eventQueueKey(name), options))?.record;
@@ -81,7 +81,7 @@ export class Notifier {
         name,
         waiting: oldest === undefined ? 0 : Math.max(1, waiting),
         delayMs: oldest === undefined ? 0 : Math.max(0, Math.floor(clock.wallMs()) - timeOf(oldest)),
-        error: oldest && (this.#parts.isCatalogOld() ? 'no events are sent while the catalog is old' : queue?.error),
+        error: oldest && (this.#deps.isCatalogOld() ? 'no events are sent while the catalog is old' : queue?.error),
         dropped,
         gap: hasDroppedLately(queue, this.#passedMs()) ? { fromMs, toMs } : undefined,
       });
@@ -90,11 +90,11 @@ export class Notifier {
   }
 
   async #names(options: CallOptions): Promise<string[]> {
-    return [...new Set([...this.#deliveries.keys(), ...(await findQueues(this.#parts.kv, options))])].sort();
+    return [...new Set([...this.#deliveries.keys(), ...(await findQueues(this.#deps.kv, options))])].sort();
   }
 
   async #trimQueues(options: CallOptions): Promise<void> {
-    const { kv, clock, log, maxWaiting } = this.#parts;
+    const { kv, clock, log, maxWaiting } = this.#deps;
     const startMs = clock.monotonicMs();
     let hasDropped = false;
     const names = await this.#names(options);
@@ -114,7 +114,7 @@ export class Notifier {
   }
 
   #passedMs(): number {
-    return Math.floor(this.#parts.passedMs?.() ?? this.#parts.clock.wallMs());
+    return Math.floor(this.#deps.passedMs?.() ?? this.#deps.clock.wallMs());
   }
 }
 

@@ -34,7 +34,7 @@ export type Repository = RepositoryPlace & {
 /** The options for all calls of the object API that belong to one request. */
 type StoreOptions = { readonly signal: AbortSignal; readonly requester?: Requester; readonly origin?: WriteOrigin };
 
-type Parts = {
+type Dependencies = {
   readonly store: ObjectStore;
   readonly name: string;
   readonly documents: DocumentCache;
@@ -53,24 +53,24 @@ export class HubBucket {
   readonly options: StoreOptions;
   /** The total size of the documents that were asked for. A request that reads many must limit it. */
   documentBytes = 0;
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
 
-  constructor(parts: Parts, options: StoreOptions) {
-    this.store = parts.store;
-    this.name = parts.name;
-    this.#parts = parts;
+  constructor(deps: Dependencies, options: StoreOptions) {
+    this.store = deps.store;
+    this.name = deps.name;
+    this.#deps = deps;
     this.options = options;
   }
 
   /** Returns the same bucket for work that must not end when the client disconnects. */
   withSignal(signal: AbortSignal): HubBucket {
-    return new HubBucket(this.#parts, { ...this.options, signal });
+    return new HubBucket(this.#deps, { ...this.options, signal });
   }
 
   /** Calls `beforeLarge` before it reads more than a few KiB. That function rejects to prevent the read. */
   async readRepository(place: RepositoryPlace, beforeLarge?: () => Promise<void>): Promise<Repository | undefined> {
     const key = repositoryKey(place);
-    this.#parts.repositoryKeys?.add(key);
+    this.#deps.repositoryKeys?.add(key);
     const reader = await orMissing(this.store.get(this.name, key, this.options));
     if (reader === undefined) return undefined;
     const { type, id, isPrivate } = place;
@@ -93,7 +93,7 @@ export class HubBucket {
    */
   async writeRepository(place: RepositoryPlace & { readonly etag?: string }, document: RepositoryDocument) {
     const condition = place.etag === undefined ? ({ ifNoneMatch: '*' } as const) : { ifMatch: [place.etag] };
-    this.#parts.repositoryKeys?.add(repositoryKey(place));
+    this.#deps.repositoryKeys?.add(repositoryKey(place));
     try {
       await this.#writeJson(repositoryKey(place), [JSON.stringify(document)], maxRepositoryBytes, condition);
       return true;
@@ -123,7 +123,7 @@ export class HubBucket {
     if (current.bytes > maxBytes) throw damagedDocument(key, `it is larger than ${maxBytes} bytes`);
     this.documentBytes += current.bytes;
     const load = async () => {
-      using _ = await this.#parts.memory?.acquireMore(Math.max(1, current.bytes), this.options);
+      using _ = await this.#deps.memory?.acquireMore(Math.max(1, current.bytes), this.options);
       const reader = await orMissing(this.store.get(this.name, key, this.options));
       if (reader === undefined) return undefined;
       const text = await computeInSteps(decoding(await readPieces(reader.buffers, maxBytes, key)), this.options);
@@ -132,7 +132,7 @@ export class HubBucket {
         parsed: await parsedOrDamaged(computeInSteps(parse(text, reader.info), this.options)),
       };
     };
-    return await this.#parts.documents.read(this.name, current, load);
+    return await this.#deps.documents.read(this.name, current, load);
   }
 
   async #writeJson(key: string, json: Iterable<string>, maxBytes: number, condition?: WriteCondition): Promise<void> {

@@ -26,7 +26,7 @@ const methods = {
   's3:ReplicateObject': 'PUT',
 };
 
-type Parts = Pick<Sender, 'nowMs' | 'accountId'> & {
+type Dependencies = Pick<Sender, 'nowMs' | 'accountId'> & {
   readonly authorizer: Authorizer;
   readonly bucket: string;
   readonly holder: TokenHolder | undefined;
@@ -40,18 +40,18 @@ export class Permissions {
   /** All checks of the request spend this one budget. */
   readonly steps = new StepBudget();
   readonly #request: SideCall;
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   readonly #sender: Sender;
   readonly #sendersByMethod = new Map<string, Sender>();
 
-  constructor(request: SideCall, parts: Parts) {
+  constructor(request: SideCall, deps: Dependencies) {
     const { head, client } = request;
-    const { holder, nowMs, accountId } = parts;
+    const { holder, nowMs, accountId } = deps;
     // A token in the URL takes precedence, so `s3:authType` must not see the header then.
     const names = parseHubTarget(head.target).query.has('token') ? policyHeaders : [...policyHeaders, 'authorization'];
     const visible = names.flatMap((name) => head.headers.all(name).flatMap((value) => [name, value]));
     this.#request = request;
-    this.#parts = parts;
+    this.#deps = deps;
     this.#sender = {
       head: { ...head, headers: new HeaderFields(visible) },
       query: new Map(),
@@ -80,7 +80,7 @@ export class Permissions {
   }
 
   async #check(action: HubAction, keys: readonly string[]): Promise<(() => CopysetError) | undefined> {
-    const { bucket, holder } = this.#parts;
+    const { bucket, holder } = this.#deps;
     const refused = await this.#findRefused(action, keys);
     this.#record(action, refused ?? keys[0]);
     if (refused === undefined && methods[action] !== 'GET') await this.#request.beginChange();
@@ -91,7 +91,7 @@ export class Permissions {
   }
 
   async #findRefused(action: HubAction, keys: readonly string[]): Promise<string | undefined> {
-    const { authorizer, bucket, encryption } = this.#parts;
+    const { authorizer, bucket, encryption } = this.#deps;
     // An ACL allows only to create objects, but every change to a repository replaces its document.
     const permissions = keys.map(
       (key): ScopedPermission =>
@@ -119,6 +119,6 @@ export class Permissions {
     if (key === undefined) return;
     if (action === 's3:PutObject' || action === 's3:DeleteObject') outcome.action = action;
     // A move has named both of its ends already.
-    if (outcome.copySource === undefined) outcome.target = { level: 'object', bucket: this.#parts.bucket, key };
+    if (outcome.copySource === undefined) outcome.target = { level: 'object', bucket: this.#deps.bucket, key };
   }
 }

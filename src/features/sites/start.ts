@@ -44,7 +44,7 @@ import { Intakes } from './blocks/intakes.ts';
 import { serveBlocks } from './blocks/serve-blocks.ts';
 import { Attachments } from './group/attachments/attachments.ts';
 import { Group } from './group/group.ts';
-import type { GroupParts, OtherCallers, SiteAddresses } from './group/parts.ts';
+import type { GroupDependencies, OtherCallers, SiteAddresses } from './group/parts.ts';
 import { dropAllTombstones } from './link/drop-tombstones.ts';
 import { Links } from './link/links.ts';
 import { serveLogWatch } from './link/log-watch.ts';
@@ -146,23 +146,23 @@ export async function startSitesFeature<Others extends OtherCallers>(
   const arbiter = connectArbiter(host);
   const { sites, others } = await startSites(optionsOf(host, arbiter), createOthers, call);
   stack.defer(() => sites.stop());
-  const parts = { storage, jobs, sites, arbiter };
+  const deps = { storage, jobs, sites, arbiter };
   const conflicts = stack.use(new ConflictCounter(storage.context, systemClock));
   return {
     sites,
     others,
     service: {
-      ...conflictService(parts),
-      ...replicationService(parts),
+      ...conflictService(deps),
+      ...replicationService(deps),
       ...sites.group.service,
       protectSites: async (change, each = {}) => {
-        const group = await withKeyProblems(parts, await sites.group.service.protectSites(change, each), each);
+        const group = await withKeyProblems(deps, await sites.group.service.protectSites(change, each), each);
         if (group.problems.length === 0) await sites.replication.awaitPair(each);
         return group;
       },
     },
-    report: (buckets, each) => groupHealth(parts, conflicts, buckets, each),
-    ownReport: (each) => ownHealth(parts, each),
+    report: (buckets, each) => groupHealth(deps, conflicts, buckets, each),
+    ownReport: (each) => ownHealth(deps, each),
   };
 }
 
@@ -240,7 +240,8 @@ export type SharedListener = {
   readonly findUnconfirmed: (id: string, options: CallOptions) => Promise<readonly string[]>;
 };
 
-type SitesOptions = Omit<GroupParts, 'kv' | 'random'> & Omit<ReplicationParts, 'peers' | 'readGroup' | 'wallMs'>;
+type SitesOptions = Omit<GroupDependencies, 'kv' | 'random'> &
+  Omit<ReplicationDependencies, 'peers' | 'readGroup' | 'wallMs'>;
 
 /** Starts the group and the replication. Both stay idle until the site is in a group. */
 export async function startSites<Others extends OtherCallers>(
@@ -278,18 +279,18 @@ export async function startSites<Others extends OtherCallers>(
   starting.defer(() => replication.stop());
   let s3 = refuseWhileStarting;
   const forwarded = answerForwarded((...request) => s3(...request), clock);
-  const failoverParts = { kv: context.kv, clock, peers, group, replication, attachments };
-  const methods = [...replication.methods, ...attachments.methods, serveSteps(failoverParts), forwarded];
+  const failoverDeps = { kv: context.kv, clock, peers, group, replication, attachments };
+  const methods = [...replication.methods, ...attachments.methods, serveSteps(failoverDeps), forwarded];
   await group.start({ methods, blockMethods: replication.blockMethods }, call);
   attachments.start();
   const watching = options.runner.group();
   starting.defer(() => watching.stop());
-  if (options.arbiter !== undefined) watchPartner({ ...failoverParts, log: options.log }, watching);
+  if (options.arbiter !== undefined) watchPartner({ ...failoverDeps, log: options.log }, watching);
   // A site that has crashed just after its removal must not serve its buckets before a job notices that.
   await replication.followGroup(call).catch(throwIfBug);
   const forward = forwardToHomes({ peers, awaitForwarded: replication.awaitForwarded, flush: replication.flush });
   const running = starting.move();
-  const failover = failoverService(failoverParts);
+  const failover = failoverService(failoverDeps);
   const serveForwarded = (api: Forward) => {
     s3 = api;
   };
@@ -317,11 +318,14 @@ const verifyPauseMs = { min: 1_000, max: 60_000 };
 /** The job that drops tombstones reads all of them, so it pauses much longer than it works. */
 const tombstonePauseMs = { min: 1_000, usual: 5 * 60_000, max: hourMs, perMsOfWork: 10 };
 
-type ReplicationParts = ReplicationOptions & { readonly differences: DifferenceSender; readonly memoryBytes: number };
-type Parts = GuardParts & { readonly links: Links; readonly sets: SetKeepers; readonly announcer: Announcer };
+type ReplicationDependencies = ReplicationOptions & {
+  readonly differences: DifferenceSender;
+  readonly memoryBytes: number;
+};
+type Dependencies = GuardParts & { readonly links: Links; readonly sets: SetKeepers; readonly announcer: Announcer };
 
 /** Implements the contract in replication.ts. */
-export function startReplication(options: ReplicationParts): Replication {
+export function startReplication(options: ReplicationDependencies): Replication {
   const { context, log, wallMs } = options;
   const { kv, random } = context;
   const stopping = new AbortController();
@@ -337,71 +341,71 @@ export function startReplication(options: ReplicationParts): Replication {
     signals: new LinkSignals(),
     onNewRoles,
   };
-  const parts = withComponents(site, options);
+  const deps = withComponents(site, options);
   const jobs = options.runner.group();
-  const linking = startJobs(parts, jobs);
-  const restorer = new Restorer(parts);
-  const unseenWrites = new UnseenWrites(parts);
+  const linking = startJobs(deps, jobs);
+  const restorer = new Restorer(deps);
+  const unseenWrites = new UnseenWrites(deps);
   return {
-    methods: [...methodsOf(parts), ...restorer.methods],
+    methods: [...methodsOf(deps), ...restorer.methods],
     blockMethods: [serveBlocks(context.blocks, options.differences)],
-    undo: { ...undoService({ ...parts, restorer }), ...unreplicatedService(parts.context) },
-    kept: (call = {}) => readKept(parts, call),
+    undo: { ...undoService({ ...deps, restorer }), ...unreplicatedService(deps.context) },
+    kept: (call = {}) => readKept(deps, call),
     replicate: async (name, change, call = {}) =>
-      setRoles(parts, { group: await requireGroup(parts, call), name, change }, call),
-    stopReplicating: (name, call = {}) => stopReplicating(parts, name, call),
-    survey: async (call = {}) => surveyGroup(parts, await requireGroup(parts, call), call),
-    lossesWithout: async (name, call = {}) => lossesWithout(parts, await requireGroup(parts, call), name, call),
-    followGroup: async (call = {}) => followGroup(parts, await context.buckets.where(isReplicated, call), call),
-    previewTakeOver: (name, call = {}) => previewTakeOver(parts, name, call),
-    takeOver: (name, call = {}) => takeOver(parts, name, call),
-    rejoin: (name, call = {}) => rejoin(parts, name, call),
+      setRoles(deps, { group: await requireGroup(deps, call), name, change }, call),
+    stopReplicating: (name, call = {}) => stopReplicating(deps, name, call),
+    survey: async (call = {}) => surveyGroup(deps, await requireGroup(deps, call), call),
+    lossesWithout: async (name, call = {}) => lossesWithout(deps, await requireGroup(deps, call), name, call),
+    followGroup: async (call = {}) => followGroup(deps, await context.buckets.where(isReplicated, call), call),
+    previewTakeOver: (name, call = {}) => previewTakeOver(deps, name, call),
+    takeOver: (name, call = {}) => takeOver(deps, name, call),
+    rejoin: (name, call = {}) => rejoin(deps, name, call),
     verify: async function* (request, call = {}) {
-      yield* (await loadVerification()).verifySites(parts, request, call);
+      yield* (await loadVerification()).verifySites(deps, request, call);
     },
     awaitForwarded: (write, call = {}) => unseenWrites.awaitOrRecord(write, call),
-    flush: (name, call = {}) => flush(parts, name, call),
-    whyUnwritable: (name, call = {}) => parts.availability.whyUnwritable(name, call),
-    whyNotActive: (call = {}) => parts.availability.whyNotActive(call),
-    activeSite: (call = {}) => activeSite(parts, call),
-    awaitPair: (call = {}) => awaitPair(parts, call),
-    becomeActive: (move, call = {}) => becomeActive(parts, move, call),
+    flush: (name, call = {}) => flush(deps, name, call),
+    whyUnwritable: (name, call = {}) => deps.availability.whyUnwritable(name, call),
+    whyNotActive: (call = {}) => deps.availability.whyNotActive(call),
+    activeSite: (call = {}) => activeSite(deps, call),
+    awaitPair: (call = {}) => awaitPair(deps, call),
+    becomeActive: (move, call = {}) => becomeActive(deps, move, call),
     partnerState: async (call = {}) => {
-      const pair = await readPair(parts, call);
+      const pair = await readPair(deps, call);
       const isAlone = pair?.isActive === true && pair.sets.record.state === 'released';
-      return pair && { isAlone, silentMs: parts.sets.silenceOf(pair.partner) };
+      return pair && { isAlone, silentMs: deps.sets.silenceOf(pair.partner) };
     },
-    confirmKeys: (call = {}) => parts.pairKeys.confirm(call),
+    confirmKeys: (call = {}) => deps.pairKeys.confirm(call),
     addBucket: async (bucket, { staysHere, ...call } = {}) => {
-      await createBucket(parts, { bucket, staysHere }, call);
+      await createBucket(deps, { bucket, staysHere }, call);
     },
-    whyUnprotected: (bucket, call = {}) => whyUnprotected(parts, bucket, call),
+    whyUnprotected: (bucket, call = {}) => whyUnprotected(deps, bucket, call),
     compareKeys: (site, call = {}) =>
-      parts.keys.compare(site, call).catch((error: unknown) => throwIfBug(error) ?? parts.keys.lastWith(site)),
-    guard: (store) => guardStore(parts, sendDataFirst(parts, store)),
+      deps.keys.compare(site, call).catch((error: unknown) => throwIfBug(error) ?? deps.keys.lastWith(site)),
+    guard: (store) => guardStore(deps, sendDataFirst(deps, store)),
     status: async (call = {}) => {
       // The pending changes should include the latest writes. If the catalog refuses commits, the status has older
       // numbers.
       await writer.catchUp(call).catch(throwIfBug);
-      return readStatus(parts, parts.sets, call);
+      return readStatus(deps, deps.sets, call);
     },
-    receivedBytes: () => parts.intakes.receivedBytes,
+    receivedBytes: () => deps.intakes.receivedBytes,
     stop: async () => {
       stopping.abort(new CopysetError('closed', 'replication is stopping'));
       await jobs.stop();
-      await Promise.all([parts.links.run(undefined, []), parts.exchange.run(undefined), writer.settled()]);
-      await Promise.all([parts.sets.run(undefined, []), parts.announcer.settled(), parts.intakes.settled()]);
+      await Promise.all([deps.links.run(undefined, []), deps.exchange.run(undefined), writer.settled()]);
+      await Promise.all([deps.sets.run(undefined, []), deps.announcer.settled(), deps.intakes.settled()]);
     },
   };
 }
 
-function withComponents(site: SiteParts, { memoryBytes, differences }: ReplicationParts): Parts {
-  const parts = { ...site, intakes: new Intakes(site, { memoryBytes, differences: differences.mode }) };
+function withComponents(site: SiteParts, { memoryBytes, differences }: ReplicationDependencies): Dependencies {
+  const deps = { ...site, intakes: new Intakes(site, { memoryBytes, differences: differences.mode }) };
   const senders = { sender: new DataSender(site), announcer: new Announcer(site) };
   const leases = new Leases(site);
   const sets = new SetKeepers(site, leases);
   return {
-    ...parts,
+    ...deps,
     ...senders,
     leases,
     sets,
@@ -409,22 +413,22 @@ function withComponents(site: SiteParts, { memoryBytes, differences }: Replicati
     availability: new Availability({ ...site, leases, sets }),
     catchUp: new CatchUp(site),
     exchange: new RoleExchange(site),
-    links: new Links(parts, sets),
+    links: new Links(deps, sets),
   };
 }
 
-function flush(parts: Parts, name: string, { site, ...call }: PartnerOptions): Promise<void> {
+function flush(deps: Dependencies, name: string, { site, ...call }: PartnerOptions): Promise<void> {
   const confirm = async (bucket: BucketRecord) => {
     if (!isReplicated(bucket) || !isWriter(bucket.sites)) return;
     const partner = sourceFor(bucket, site);
-    if (partner !== undefined) await parts.catchUp.waitFor(bucket, partner, call);
+    if (partner !== undefined) await deps.catchUp.waitFor(bucket, partner, call);
   };
-  return withCurrentRoles(parts, name, confirm, call);
+  return withCurrentRoles(deps, name, confirm, call);
 }
 
-function methodsOf(parts: Parts): PeerMethod[] {
+function methodsOf(deps: Dependencies): PeerMethod[] {
   const accept = answering(offerBucket, async (offer, peer, call) => {
-    await acceptOffer(parts, { ...offer, self: (await requireGroup(parts, call)).self, from: peer.name }, call);
+    await acceptOffer(deps, { ...offer, self: (await requireGroup(deps, call)).self, from: peer.name }, call);
     return {};
   });
   const roles = [
@@ -440,18 +444,18 @@ function methodsOf(parts: Parts): PeerMethod[] {
     serveActiveMoves,
   ];
   return [
-    ...serveLinks(parts),
-    serveLogWatch(parts),
-    ...serveData(parts),
+    ...serveLinks(deps),
+    serveLogWatch(deps),
+    ...serveData(deps),
     accept,
-    parts.keys.method,
-    serveDeletions(parts),
-    ...serveNameReads(parts),
-    serveCreations(parts),
-    serveAnnouncements(parts),
-    serveNameExchange(parts),
-    ...roles.map((serve) => serve(parts)),
-    ...verificationMethods(parts),
+    deps.keys.method,
+    serveDeletions(deps),
+    ...serveNameReads(deps),
+    serveCreations(deps),
+    serveAnnouncements(deps),
+    serveNameExchange(deps),
+    ...roles.map((serve) => serve(deps)),
+    ...verificationMethods(deps),
   ];
 }
 
@@ -468,40 +472,40 @@ async function requireGroup({ readGroup }: SiteParts, call: CallOptions): Promis
  * Returns the job that starts and stops the links. All jobs run with an old catalog, because the sites compare their
  * positions, and hold a bucket that was restored.
  */
-function startJobs(parts: Parts, jobs: JobRunner): BackgroundJob {
-  const { context, writer, limits, verifyPeriodMs = 0 } = parts;
+function startJobs(deps: Dependencies, jobs: JobRunner): BackgroundJob {
+  const { context, writer, limits, verifyPeriodMs = 0 } = deps;
   const urgent = { on: 'every-node', withOldCatalog: 'run', isUrgent: true } as const;
   const scanning = { on: 'coordinator', withOldCatalog: 'run', stalledAfterMs: dayMs } as const;
   // A site that is in no group stops reading its buckets once it has deleted the records that replication has left.
   const state = { mayHaveRecords: true, mayHaveKept: true };
-  const trimmer = new BucketLogTrimmer(parts);
-  const keptMonitor = new KeptVersionsMonitor(parts);
+  const trimmer = new BucketLogTrimmer(deps);
+  const keptMonitor = new KeptVersionsMonitor(deps);
 
   jobs.every('writer of the bucket logs', { ...urgent, pauseMs: logPauseMs, stalledAfterMs: hourMs }, async (call) => {
     if (writer.hasListeners) await writer.catchUp(call);
   });
   const linking = jobs.every('links', { ...urgent, pauseMs: linksPauseMs, stalledAfterMs: hourMs }, async (call) => {
-    const group = await parts.readGroup(call);
-    await parts.exchange.run(group);
+    const group = await deps.readGroup(call);
+    await deps.exchange.run(group);
     if (group === undefined && !state.mayHaveRecords) return;
     const buckets = await context.buckets.where(isReplicated, call);
     const own = buckets.filter(({ sites }) => group?.self.name === sites.self);
-    await parts.sets.run(group, own);
-    await parts.links.run(group, own);
-    if (!parts.isCoordinator()) return;
-    await followGroup(parts, buckets, call);
+    await deps.sets.run(group, own);
+    await deps.links.run(group, own);
+    if (!deps.isCoordinator()) return;
+    await followGroup(deps, buckets, call);
     if (group === undefined) await deleteLeftovers(context, call);
     state.mayHaveRecords = group !== undefined;
   });
   jobs.every('protection of buckets', { ...scanning, pauseMs: protectPauseMs }, async (call) => {
-    const group = parts.exchange.isAlone ? undefined : await parts.readGroup(call);
+    const group = deps.exchange.isAlone ? undefined : await deps.readGroup(call);
     // A site that has just started may have been replaced or restored, which only its partner can tell it.
-    if (group === undefined || !parts.exchange.hasHeardFrom(group.partner ?? '')) return;
-    await protectBuckets(parts, group, call);
-    await gatherBuckets(parts, group, call);
+    if (group === undefined || !deps.exchange.hasHeardFrom(group.partner ?? '')) return;
+    await protectBuckets(deps, group, call);
+    await gatherBuckets(deps, group, call);
   });
   jobs.every('keys of the standbys', { ...scanning, pauseMs: keysPauseMs }, async (call) => {
-    if (!parts.exchange.isAlone) await demoteWithoutKeys(parts, call);
+    if (!deps.exchange.isAlone) await demoteWithoutKeys(deps, call);
   });
   jobs.every('trimmer of the bucket logs', { ...scanning, pauseMs: trimPauseMs }, async (call) => {
     if (state.mayHaveRecords) await trimmer.round(call);
@@ -514,13 +518,13 @@ function startJobs(parts: Parts, jobs: JobRunner): BackgroundJob {
     const pauseMs = Math.min(verifyPauseMs.max, Math.max(verifyPauseMs.min, verifyPeriodMs / 4));
     const stalledAfterMs = Math.max(dayMs, verifyPeriodMs);
     jobs.every('verification between sites', { ...scanning, pauseMs, stalledAfterMs }, async (call, control) => {
-      if (state.mayHaveRecords) await verifyWhatIsDue(parts, { ...call, onProgress: control.noteProgress });
+      if (state.mayHaveRecords) await verifyWhatIsDue(deps, { ...call, onProgress: control.noteProgress });
     });
   }
   let workedMs = 0;
   jobs.every('tombstones', { ...scanning, pauseMs: () => pauseOfTombstones(limits, workedMs) }, async (call) => {
     const beganMs = context.clock.monotonicMs();
-    const wasNearLimit = state.mayHaveRecords && (await dropAllTombstones(parts, call));
+    const wasNearLimit = state.mayHaveRecords && (await dropAllTombstones(deps, call));
     workedMs = wasNearLimit ? 0 : context.clock.monotonicMs() - beganMs;
   });
   return linking;

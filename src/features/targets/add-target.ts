@@ -16,14 +16,18 @@ import { parallelSystemCalls } from './copier.ts';
 import type { Destination } from './destination.ts';
 import { locate, overlaps, refuseOwnLocation } from './destinations/location.ts';
 import { openDestination } from './destinations/open-destination.ts';
-import type { TargetParts } from './parts.ts';
+import type { TargetDependencies } from './parts.ts';
 import { shownUrl } from './status.ts';
 
 /** Each target reads the whole change log. */
 const maxTargets = 64;
 
-export async function addTarget(parts: TargetParts, input: NewTarget, options: CallOptions): Promise<TargetRecord> {
-  const { kv, random } = parts;
+export async function addTarget(
+  deps: TargetDependencies,
+  input: NewTarget,
+  options: CallOptions,
+): Promise<TargetRecord> {
+  const { kv, random } = deps;
   const { name, bucket, url, prefix = '', deletes = false, overwrites = false, bytesPerSecond } = input;
   if (prefix !== '') checkKey(prefix);
   if (url.startsWith('/')) refuseUnexpandedPath(url);
@@ -39,8 +43,8 @@ export async function addTarget(parts: TargetParts, input: NewTarget, options: C
   const settings = { name, bucket, bucketId, prefix, url, deletes, overwrites, encrypted, bytesPerSecond };
   const target = { ...earlier?.record, ...settings, id, scans: scans + 1 };
   const others = all.map(({ record }) => record);
-  await refuseClashes(parts, target, others);
-  await prepare(parts, target, options);
+  await refuseClashes(deps, target, others);
+  await prepare(deps, target, options);
   const key = targetKey(name);
   const commit = { expect: [asRead(key, earlier)], put: [{ key, value: targetCodec.encode(target) }] };
   if ((await kv.commit(commit, options)).committed) return target;
@@ -51,10 +55,10 @@ export async function addTarget(parts: TargetParts, input: NewTarget, options: C
  * Rejects unless this site could copy to a target of another site. A directory must have the marker of that target, so
  * that a directory which only has the same path is not mistaken for it.
  */
-export async function checkMove(parts: TargetParts, target: TargetRecord, options: CallOptions): Promise<void> {
-  await refuseClashes(parts, target, await collectRecords(parts.kv, targetCodec, allTargets, options));
+export async function checkMove(deps: TargetDependencies, target: TargetRecord, options: CallOptions): Promise<void> {
+  await refuseClashes(deps, target, await collectRecords(deps.kv, targetCodec, allTargets, options));
   try {
-    await withDestination(parts, target, (destination) => destination.checkReachable(), options);
+    await withDestination(deps, target, (destination) => destination.checkReachable(), options);
   } catch (cause) {
     throwIfBug(cause);
     const reason = isCopysetError(cause, 'disk.not_found')
@@ -66,10 +70,14 @@ export async function checkMove(parts: TargetParts, target: TargetRecord, option
   }
 }
 
-async function refuseClashes(parts: TargetParts, target: TargetRecord, all: readonly TargetRecord[]): Promise<void> {
+async function refuseClashes(
+  deps: TargetDependencies,
+  target: TargetRecord,
+  all: readonly TargetRecord[],
+): Promise<void> {
   if (all.filter(({ name }) => name !== target.name).length >= maxTargets)
     throw new CopysetError('request.too_large', `A store can have at most ${maxTargets} targets`);
-  refuseOwnLocation(locate(await withoutLinks(target.url)), await Promise.all(parts.ownLocations().map(withoutLinks)));
+  refuseOwnLocation(locate(await withoutLinks(target.url)), await Promise.all(deps.ownLocations().map(withoutLinks)));
   for (const other of all) await refuseClash(target, other);
 }
 
@@ -94,7 +102,7 @@ async function refuseClash(target: TargetRecord, other: TargetRecord): Promise<v
     throw new CopysetError('request.invalid', `Target ${other.name} writes to the same place; choose another path`);
 }
 
-export async function prepare(parts: TargetParts, target: TargetRecord, options: CallOptions): Promise<void> {
+export async function prepare(deps: TargetDependencies, target: TargetRecord, options: CallOptions): Promise<void> {
   const explain = (cause: unknown) => {
     throwIfBug(cause);
     // The usual hints of the error codes speak of this store, and `access.denied` would blame the caller's key.
@@ -102,17 +110,17 @@ export async function prepare(parts: TargetParts, target: TargetRecord, options:
     const problem = `Cannot use ${shownUrl(target.url)}: ${toCopysetError(cause).message}`;
     throw new CopysetError('request.invalid', problem, { cause, details: { hint } });
   };
-  await withDestination(parts, target, (destination) => destination.create().catch(explain), options);
+  await withDestination(deps, target, (destination) => destination.create().catch(explain), options);
 }
 
 async function withDestination(
-  parts: TargetParts,
+  deps: TargetDependencies,
   target: TargetRecord,
   use: (destination: Destination) => Promise<void>,
   options: CallOptions,
 ) {
   using call = new LinkedAbort(options.signal);
   const systemCalls = new Semaphore('calls of a file system', parallelSystemCalls, Number.POSITIVE_INFINITY);
-  using destination = await openDestination(parts, target, { signal: call.signal, systemCalls });
+  using destination = await openDestination(deps, target, { signal: call.signal, systemCalls });
   await use(destination);
 }

@@ -21,11 +21,11 @@ import { openDestination } from './destinations/open-destination.ts';
 import { type CopyContext, KeyCopy, type Obstacle } from './key-copy.ts';
 import { findHindrance } from './last-files.ts';
 import type { LeftoverSearch, SearchContext } from './leftovers.ts';
-import type { TargetParts } from './parts.ts';
+import type { TargetDependencies } from './parts.ts';
 
 export type Trouble = Pick<TargetProgress, 'trouble' | 'problem'>;
 
-type Context = TargetParts &
+type Context = TargetDependencies &
   Pick<CopyContext, 'target' | 'ledger' | 'bandwidth'> & {
     readonly leftovers: LeftoverSearch;
     readonly currentBucket: () => CopyContext['bucket'];

@@ -31,14 +31,14 @@ import type { Change } from '../../store/kv/kv.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import { type Backlog, firstKey, inKeyOrder } from './backlog.ts';
 import { isRetryDue } from './key-copy.ts';
-import type { TargetParts } from './parts.ts';
+import type { TargetDependencies } from './parts.ts';
 
 export type Position = Pick<
   TargetProgress,
   'revision' | 'incarnation' | 'scans' | 'scanAfter' | 'scansAgain' | 'handledMs' | 'pendingObjects' | 'pendingBytes'
 >;
 
-type FollowerParts = Pick<TargetParts, 'kv' | 'clock' | 'jobs'>;
+type FollowerDependencies = Pick<TargetDependencies, 'kv' | 'clock' | 'jobs'>;
 
 type Scan = {
   /** The last key that was added to the backlog. */
@@ -53,7 +53,7 @@ const retriesPauseMs = 1_000;
 const never = Number.POSITIVE_INFINITY;
 
 export class Follower {
-  readonly #parts: FollowerParts;
+  readonly #deps: FollowerDependencies;
   readonly #target: TargetRecord;
   readonly #backlog: Backlog;
   #incarnation: string;
@@ -67,8 +67,8 @@ export class Follower {
   /** An operator asks for a scan after removing an obstacle, so no retry waits for its time in the first pass. */
   #areAllRetriesDue: boolean;
 
-  constructor(parts: FollowerParts, target: TargetRecord, backlog: Backlog, stored: TargetProgress | undefined) {
-    this.#parts = parts;
+  constructor(deps: FollowerDependencies, target: TargetRecord, backlog: Backlog, stored: TargetProgress | undefined) {
+    this.#deps = deps;
     this.#target = target;
     this.#backlog = backlog;
     this.#incarnation = stored?.scans === target.scans ? stored.incarnation : '';
@@ -110,7 +110,7 @@ export class Follower {
   }
 
   async #readLog(bucket: BucketRecord, options: CallOptions): Promise<void> {
-    const { kv } = this.#parts;
+    const { kv } = this.#deps;
     const atMs = await this.#readTime(bucket, options);
     const { revision, incarnation } = await kv.status(options);
     // The catalog may have gone back in time, so nothing is known about the target any more.
@@ -132,7 +132,7 @@ export class Follower {
 
   /** Returns a time before which this site has every write to the bucket. A replica has only what its links brought. */
   async #readTime(bucket: BucketRecord, options: CallOptions): Promise<number> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock } = this.#deps;
     const atMs = Math.floor(clock.wallMs());
     return isReplicated(bucket) ? Math.min(atMs, await readCompleteMs(kv, bucket, options)) : atMs;
   }
@@ -169,7 +169,7 @@ export class Follower {
       this.#scansAgain = false;
     }
     if (end === undefined) return this.#endJob();
-    this.#job ??= this.#parts.jobs?.show({ kind: 'target-scan', bucket: bucket.name, unit: 'records' });
+    this.#job ??= this.#deps.jobs?.show({ kind: 'target-scan', bucket: bucket.name, unit: 'records' });
     this.#job?.advance(sizes.length);
   }
 
@@ -180,7 +180,7 @@ export class Follower {
 
   /** Returns the next keys that the bucket has, or that Copyset may have to delete at the target. */
   async #readPage(bucket: BucketRecord, after: string, options: CallOptions) {
-    const kv = withRetriedReads(this.#parts.kv, this.#parts.clock);
+    const kv = withRetriedReads(this.#deps.kv, this.#deps.clock);
     const { id, prefix, deletes } = this.#target;
     const listed = await listKeys(kv, bucket, { prefix, delimiter: '', after, limit: keysPerPage }, options);
     const range = { from: successor(copyKey(id, after)), to: copiesAt(id).to, limit: keysPerPage };
@@ -196,7 +196,7 @@ export class Follower {
 
   /** Reads one page each second, so that a million objects which can never be copied cost little. */
   async #readRetries(options: CallOptions): Promise<void> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock } = this.#deps;
     if (clock.monotonicMs() < this.#retries.atMs || this.#backlog.isFull) return;
     const range = { ...retriesAt(this.#target.id), limit: keysPerPage };
     const { entries, more } = await kv.range({ ...range, from: this.#retries.from ?? range.from }, options);

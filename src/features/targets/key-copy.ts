@@ -23,11 +23,11 @@ import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import type { Destination, Found, Write } from './destination.ts';
 import type { KeyRecords, Ledger } from './ledger.ts';
 import { describeLeftover, mayHaveLeftovers } from './leftovers.ts';
-import type { TargetParts } from './parts.ts';
+import type { TargetDependencies } from './parts.ts';
 import { contentOf, partBytes, type Reading } from './store-source.ts';
 
 export type CopyContext = Reading &
-  Pick<TargetParts, 'kv' | 'clock'> & {
+  Pick<TargetDependencies, 'kv' | 'clock'> & {
     readonly target: TargetRecord;
     readonly bucket: BucketRecord;
     readonly ledger: Ledger;

@@ -21,7 +21,7 @@ import {
 import { readRecord, type Stored, scanRecords, unchanged } from '../../store/catalog/stored.ts';
 import type { Commit, Kv } from '../../store/kv/kv.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
-import type { TargetParts } from './parts.ts';
+import type { TargetDependencies } from './parts.ts';
 
 /** The records of one object key. */
 export type KeyRecords = { readonly copy: CopyRecord | undefined; readonly retry: RetryRecord | undefined };
@@ -36,7 +36,7 @@ export class Ledger {
   /** No later than the earliest `sinceMs` of those records. */
   uncopiedSinceMs = Number.POSITIVE_INFINITY;
 
-  private constructor({ kv, random }: TargetParts, id: string, run: LinkedAbort) {
+  private constructor({ kv, random }: TargetDependencies, id: string, run: LinkedAbort) {
     this.#kv = kv;
     this.#id = id;
     this.#token = random.bytes(8);
@@ -44,13 +44,13 @@ export class Ledger {
   }
 
   /** Locks out all earlier runs. Rejects with `conflict` if the target has changed since it was read. */
-  static async begin(parts: TargetParts, target: Stored<TargetRecord>, run: LinkedAbort): Promise<Ledger> {
+  static async begin(deps: TargetDependencies, target: Stored<TargetRecord>, run: LinkedAbort): Promise<Ledger> {
     const { id } = target.record;
-    const ledger = new Ledger(parts, id, run);
+    const ledger = new Ledger(deps, id, run);
     const put = [{ key: targetRunKey(id), value: ledger.#token }];
-    if (!(await parts.kv.commit({ expect: [unchanged(target)], put, isEssential: true }, run)).committed)
+    if (!(await deps.kv.commit({ expect: [unchanged(target)], put, isEssential: true }, run)).committed)
       throw new CopysetError('conflict', 'the target has changed');
-    for await (const { record } of scanRecords(withRetriedReads(parts.kv, parts.clock), retryCodec, retriesAt(id), run))
+    for await (const { record } of scanRecords(withRetriedReads(deps.kv, deps.clock), retryCodec, retriesAt(id), run))
       ledger.#count(undefined, record);
     return ledger;
   }

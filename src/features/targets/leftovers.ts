@@ -14,9 +14,9 @@ import { maxKeyBytes } from '../../store/object/names.ts';
 import type { Backlog } from './backlog.ts';
 import type { Destination } from './destination.ts';
 import type { Ledger } from './ledger.ts';
-import type { TargetParts } from './parts.ts';
+import type { TargetDependencies } from './parts.ts';
 
-export type SearchContext = Pick<TargetParts, 'clock'> & {
+export type SearchContext = Pick<TargetDependencies, 'clock'> & {
   readonly target: TargetRecord;
   readonly ledger: Ledger;
   readonly destination: Destination;

@@ -8,7 +8,7 @@ import type { Random } from '../../base/random.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 
-export type TargetParts = {
+export type TargetDependencies = {
   readonly kv: Kv;
   readonly store: Pick<ObjectStore, 'get'>;
   /** Its wall clock follows the system time. */

@@ -24,7 +24,7 @@ import { Copier } from './copier.ts';
 import { Follower } from './follower.ts';
 import { Ledger } from './ledger.ts';
 import { LeftoverSearch } from './leftovers.ts';
-import type { TargetParts } from './parts.ts';
+import type { TargetDependencies } from './parts.ts';
 import { noProgress } from './status.ts';
 
 const stepMs = 200;
@@ -32,22 +32,22 @@ const stepMs = 200;
 const savePauseMs = { busy: 500, idle: 5_000 };
 
 export async function runTarget(
-  parts: TargetParts,
+  deps: TargetDependencies,
   name: string,
   signal: AbortSignal,
   control: RoundControl,
 ): Promise<void> {
-  const { kv, clock } = parts;
+  const { kv, clock } = deps;
   using run = new LinkedAbort(signal);
   const stored = await readRecord(kv, targetCodec, targetKey(name), run);
   if (stored === undefined) return;
   let target = stored.record;
-  const { bucket, pause, remedy } = await findSource(parts, target, run);
-  if (bucket === undefined) return await storePause(parts, stored, { problem: pause, remedy }, run);
-  const ledger = await Ledger.begin(parts, stored, run);
-  const before = await readProgress(parts, target, run);
+  const { bucket, pause, remedy } = await findSource(deps, target, run);
+  if (bucket === undefined) return await storePause(deps, stored, { problem: pause, remedy }, run);
+  const ledger = await Ledger.begin(deps, stored, run);
+  const before = await readProgress(deps, target, run);
   const backlog = new Backlog();
-  using follower = new Follower(parts, target, backlog, before);
+  using follower = new Follower(deps, target, backlog, before);
   const bandwidth = new Bandwidth(clock, () => target.bytesPerSecond);
   const wasDown = before?.trouble !== undefined && before.trouble !== 'paused';
   const outage = wasDown ? { trouble: before.trouble, problem: before.problem } : undefined;
@@ -55,14 +55,14 @@ export async function runTarget(
   let latestBucket = bucket;
   const currentBucket = () => latestBucket;
   const leftovers = new LeftoverSearch(target, before, backlog, () => follower.position().scanAfter !== undefined);
-  const context = { ...parts, target, currentBucket, ledger, bandwidth, leftovers, onMissing };
+  const context = { ...deps, target, currentBucket, ledger, bandwidth, leftovers, onMissing };
   const copier = new Copier(context, backlog, outage);
-  const save = progressSaver(parts, name, ledger, before);
+  const save = progressSaver(deps, name, ledger, before);
   const copying = copier.run(run.signal).catch((error: unknown) => run.abort(error));
   try {
     for (;;) {
       const now = (await readRecord(kv, targetCodec, stored.key, run))?.record;
-      const source = await findSource(parts, target, run);
+      const source = await findSource(deps, target, run);
       if (now?.id !== target.id || now.scans !== target.scans || source.bucket === undefined) return;
       target = now;
       latestBucket = source.bucket;
@@ -83,7 +83,7 @@ export async function runTarget(
 }
 
 /** Returns the bucket, or the reason why its content must not be copied now. */
-async function findSource({ kv, isCatalogOld }: TargetParts, target: TargetRecord, run: LinkedAbort) {
+async function findSource({ kv, isCatalogOld }: TargetDependencies, target: TargetRecord, run: LinkedAbort) {
   if (isCatalogOld()) return { pause: 'the catalog was restored from an old copy, and the target may have newer data' };
   const bucket = (await readRecord(kv, bucketCodec, bucketKey(target.bucket), run))?.record;
   if (bucket?.id !== target.bucketId)
@@ -101,24 +101,24 @@ async function findSource({ kv, isCatalogOld }: TargetParts, target: TargetRecor
   return { bucket };
 }
 
-async function readProgress({ kv }: TargetParts, { id }: TargetRecord, run: LinkedAbort) {
+async function readProgress({ kv }: TargetDependencies, { id }: TargetRecord, run: LinkedAbort) {
   return (await readRecord(kv, targetProgressCodec, targetProgressKey(id), run))?.record;
 }
 
 type Pause = Pick<TargetProgress, 'problem' | 'remedy'>;
 
 /** The store may have lost changes that the target has, so a pause ends with a scan. */
-async function storePause(parts: TargetParts, target: Stored<TargetRecord>, pause: Pause, run: LinkedAbort) {
+async function storePause(deps: TargetDependencies, target: Stored<TargetRecord>, pause: Pause, run: LinkedAbort) {
   const { problem } = pause;
-  if ((await readProgress(parts, target.record, run))?.problem === problem) return;
-  const ledger = await Ledger.begin(parts, target, run);
+  if ((await readProgress(deps, target.record, run))?.problem === problem) return;
+  const ledger = await Ledger.begin(deps, target, run);
   const { name, scans } = target.record;
   await ledger.saveProgress({ ...noProgress, scans, uncopiedObjects: ledger.uncopied, trouble: 'paused', ...pause });
-  parts.log.warn('Copying to a target is paused.', { target: name, problem });
+  deps.log.warn('Copying to a target is paused.', { target: name, problem });
 }
 
 /** Returns a function that stores the progress if it has changed, or if its watermark is getting old. */
-function progressSaver({ clock, log }: TargetParts, target: string, ledger: Ledger, stored?: TargetProgress) {
+function progressSaver({ clock, log }: TargetDependencies, target: string, ledger: Ledger, stored?: TargetProgress) {
   let [last, savedMs, changedMs] = [stored, Number.NEGATIVE_INFINITY, clock.monotonicMs()];
   const essence = (progress?: TargetProgress) =>
     JSON.stringify({ ...progress, revision: 0, handledMs: progress?.handledMs === 0, watermarkMs: 0 });

@@ -6,7 +6,7 @@ import { systemRandom } from '../../base/random.ts';
 import type { TargetService } from '../../contracts/admin/target-service.ts';
 import type { TargetChecks } from '../../store/catalog/records/target.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
-import type { TargetParts } from './parts.ts';
+import type { TargetDependencies } from './parts.ts';
 import { Targets } from './targets.ts';
 
 type Settings = {
@@ -15,7 +15,7 @@ type Settings = {
 };
 
 /** A target can move to another site of the group. The server connects these two calls to the sites. */
-type Attachments = Pick<TargetParts, 'whenCurrent'> & { useTargets(checks: TargetChecks): void };
+type Attachments = Pick<TargetDependencies, 'whenCurrent'> & { useTargets(checks: TargetChecks): void };
 
 export function startTargets(host: Host<Settings>, attachments: Attachments): Feature<TargetService> {
   const { options, stack, storage, duties, log } = host;

@@ -12,12 +12,12 @@ import type { TargetRecord } from '../../store/catalog/records/target.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { versionIdOf } from '../../store/catalog/stamps.ts';
 import { headersOf } from '../../store/object/info.ts';
-import type { TargetParts } from './parts.ts';
+import type { TargetDependencies } from './parts.ts';
 
 /** A larger object is sent in parts, so that an interruption loses little. */
 export const partBytes = 32 * MiB;
 
-export type Reading = CallOptions & Pick<TargetParts, 'store'> & { readonly bandwidth: Bandwidth };
+export type Reading = CallOptions & Pick<TargetDependencies, 'store'> & { readonly bandwidth: Bandwidth };
 
 /** The bucket has the same id in all sites and after a restore, so its copies are recognized there, too. */
 export function sourceNames({ bucket, bucketId }: TargetRecord): SourceNames {

@@ -35,23 +35,23 @@ import {
   transact,
   unchanged,
 } from '../../store/catalog/stored.ts';
-import type { TargetParts } from './parts.ts';
+import type { TargetDependencies } from './parts.ts';
 import { decryptsUnasked, hasTakenNames, readStatus } from './status.ts';
 
 const pauseMs = 1_000;
 const cleanUpPauseMs = 60_000;
 
 export class Targets {
-  readonly #parts: TargetParts;
+  readonly #deps: TargetDependencies;
   readonly #runner: JobRunner;
   readonly #manager: BackgroundJob;
   readonly #cleaner: BackgroundJob;
   /** The jobs that this process runs, by the name of the target. */
   readonly #jobs = new Map<string, BackgroundJob>();
 
-  constructor(parts: TargetParts) {
-    this.#parts = parts;
-    this.#runner = parts.runner.group();
+  constructor(deps: TargetDependencies) {
+    this.#deps = deps;
+    this.#runner = deps.runner.group();
     // A node that is no longer the coordinator must still stop its jobs.
     this.#manager = this.#runner.every('targets', { on: 'every-node', withOldCatalog: 'run', pauseMs }, (call) =>
       this.#manage(call),
@@ -64,12 +64,12 @@ export class Targets {
   }
 
   get service(): TargetService {
-    const { kv } = this.#parts;
+    const { kv } = this.#deps;
     const find = (name: string, options: CallOptions) => this.#find(name, options);
     return {
       addTarget: async (input, options = {}) => {
         const { addTarget } = await import('./add-target.ts');
-        const target = await addTarget(this.#parts, input, options);
+        const target = await addTarget(this.#deps, input, options);
         this.#manager.wake();
         return await readStatus(kv, target, options);
       },
@@ -90,13 +90,13 @@ export class Targets {
   get checks(): TargetChecks {
     const load = () => import('./add-target.ts');
     return {
-      check: async (target, options) => (await load()).checkMove(this.#parts, target, options),
-      prepare: async (target, options) => (await load()).prepare(this.#parts, target, options),
+      check: async (target, options) => (await load()).checkMove(this.#deps, target, options),
+      prepare: async (target, options) => (await load()).prepare(this.#deps, target, options),
     };
   }
 
   async report(options: CallOptions): Promise<Report> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock } = this.#deps;
     const describe = async (target: TargetRecord) => {
       const status = await readStatus(kv, target, options);
       const needsOverwrite = status.uncopiedObjects > 0 && (await hasTakenNames(kv, target, options));
@@ -112,13 +112,13 @@ export class Targets {
   }
 
   async #list(options: CallOptions): Promise<TargetStatus[]> {
-    const { kv } = this.#parts;
+    const { kv } = this.#deps;
     const targets = await collectRecords(kv, targetCodec, allTargets, options);
     return await Promise.all(targets.map((target) => readStatus(kv, target, options)));
   }
 
   async #find(name: string, options: CallOptions): Promise<Stored<TargetRecord>> {
-    const stored = await readRecord(this.#parts.kv, targetCodec, targetKey(name), options);
+    const stored = await readRecord(this.#deps.kv, targetCodec, targetKey(name), options);
     if (stored !== undefined) return stored;
     throw new CopysetError('not_found', `There is no target ${name}`, {
       details: { hint: '`copyset target ls` lists the targets' },
@@ -126,7 +126,7 @@ export class Targets {
   }
 
   async #change(name: string, change: (target: TargetRecord) => TargetRecord, options: CallOptions) {
-    const { kv } = this.#parts;
+    const { kv } = this.#deps;
     const attempt = async () => {
       const stored = await this.#find(name, options);
       const value = change(stored.record);
@@ -138,7 +138,7 @@ export class Targets {
 
   /** Deleting the token ends the run, on whichever node it is. */
   async #remove(name: string, options: CallOptions): Promise<TargetStatus> {
-    const { kv } = this.#parts;
+    const { kv } = this.#deps;
     const attempt = async () => {
       const stored = await this.#find(name, options);
       const commit = { expect: [unchanged(stored)], delete: [stored.key, targetRunKey(stored.record.id)] };
@@ -150,7 +150,7 @@ export class Targets {
   }
 
   async #manage(options: CallOptions): Promise<void> {
-    const { kv, isCoordinator, whenCurrent } = this.#parts;
+    const { kv, isCoordinator, whenCurrent } = this.#deps;
     await whenCurrent(options);
     const targets = isCoordinator() ? await collectRecords(kv, targetCodec, allTargets, options) : [];
     for (const [name, job] of this.#jobs) {
@@ -161,7 +161,7 @@ export class Targets {
     }
     for (const { name } of targets.filter((target) => !this.#jobs.has(target.name))) {
       const { runTarget } = await import('./run-target.ts');
-      const round: Round = ({ signal }, control) => runTarget(this.#parts, name, signal, control);
+      const round: Round = ({ signal }, control) => runTarget(this.#deps, name, signal, control);
       // With an old catalog, the round copies nothing. It records the pause, so that a scan follows.
       const rules: JobRules = {
         on: 'coordinator',
@@ -179,7 +179,7 @@ export class Targets {
 
   /** A target exists before its other records, and its id is never used again. So they are read in the other order. */
   async #cleanUp(options: CallOptions): Promise<void> {
-    const { kv, isCoordinator } = this.#parts;
+    const { kv, isCoordinator } = this.#deps;
     const list = () => collectRecords(kv, targetCodec, allTargets, options);
     const isRemoved = absenceCheck(kv, list, options);
     for (let { from } = allTargetStates; isCoordinator();) {
@@ -195,7 +195,7 @@ export class Targets {
 
   /** Deletes the records of the target's objects if its bucket is gone. The target itself stays in the status. */
   async #forgetDeletedBucket({ id, bucket, bucketId }: TargetRecord, options: CallOptions): Promise<void> {
-    const { kv } = this.#parts;
+    const { kv } = this.#deps;
     if ((await readRecord(kv, bucketCodec, bucketKey(bucket), options))?.record.id === bucketId) return;
     const isDeleted = absenceCheck(kv, () => listBuckets(kv, options), options);
     for (const range of [copiesAt(id), retriesAt(id)]) {

@@ -66,7 +66,7 @@ export type Monitoring = {
   /** Logs and shows why the start is delayed. Undefined means that it no longer is. */
   readonly waitFor: (reason: string | undefined, cause?: 'locked') => void;
   /** Makes every later scrape include the status that this service reports. */
-  show(service: AdminService, parts: ServiceParts): void;
+  show(service: AdminService, deps: ServiceParts): void;
   /** Makes every later scrape include the issues of this edge. */
   showEdge(status: () => Pick<StatusAtEdge, 'edge' | 'issues'>): void;
   close(): Promise<void>;
@@ -148,8 +148,8 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
       readiness.startProblem = reason;
       readiness.isCatalogLocked = cause === 'locked';
     },
-    show: (service, parts) => {
-      shown = [service, parts];
+    show: (service, deps) => {
+      shown = [service, deps];
     },
     showEdge: (read) => {
       statusAtEdge = read;

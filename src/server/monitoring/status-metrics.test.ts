@@ -14,9 +14,9 @@ const aboutSite = () => Promise.reject(new Error('only a few nodes may read the 
 const clocks = { isWrong: () => false };
 
 /** The parts of a node that does not report the site, and whose features say this about the node. */
-async function partsWith(...reports: readonly Promise<Report>[]): Promise<ServiceParts> {
+async function depsWith(...reports: readonly Promise<Report>[]): Promise<ServiceParts> {
   const features = reports.map((report): Feature => ({ service: {}, report: aboutSite, ownReport: () => report }));
-  const parts = {
+  const deps = {
     storage: await startMemoryStorage({ volumes: 3 }),
     cluster: { name: 'node4', nodes: [], clocks },
     identity: { version: '1' },
@@ -31,12 +31,12 @@ async function partsWith(...reports: readonly Promise<Report>[]): Promise<Servic
     features,
     serving: () => 'serving',
   };
-  return parts as unknown as ServiceParts;
+  return deps as unknown as ServiceParts;
 }
 
-async function partsOfReporter(...reports: readonly Promise<Report>[]): Promise<ServiceParts> {
+async function depsOfReporter(...reports: readonly Promise<Report>[]): Promise<ServiceParts> {
   return {
-    ...(await partsWith(...reports)),
+    ...(await depsWith(...reports)),
     cluster: { name: 'node1', nodes: [{ name: 'node1', isLive: true, heartbeat: {}, lease: {} }], clocks },
   } as unknown as ServiceParts;
 }
@@ -48,7 +48,7 @@ test('every node exports the faults that no other node can see', async () => {
   };
   const metrics = new MetricRegistry();
   const gauges = statusMetrics(metrics, systemClock);
-  await gauges.refresh({ status: aboutSite, listBuckets: aboutSite }, await partsWith(Promise.resolve(report)));
+  await gauges.refresh({ status: aboutSite, listBuckets: aboutSite }, await depsWith(Promise.resolve(report)));
   const lines = metrics.print().split('\n');
   expect(lines).toContain('copyset_scrape_failures_total 0');
   expect(lines).toContain('copyset_arbiter_up 0');
@@ -57,11 +57,11 @@ test('every node exports the faults that no other node can see', async () => {
 });
 
 test('a node exports the storage engine that it cannot reach', async () => {
-  const parts = await partsWith();
-  const volume = parts.storage.registry.all()[1]?.entry.id;
+  const deps = await depsWith();
+  const volume = deps.storage.registry.all()[1]?.entry.id;
   const volumeMonitor = { outageOf: (id: string) => (id === volume ? { sinceMs: 0 } : undefined) };
   const gauges = statusMetrics(new MetricRegistry(), systemClock);
-  await gauges.refresh({ status: aboutSite, listBuckets: aboutSite }, Object.assign(parts, { volumeMonitor }));
+  await gauges.refresh({ status: aboutSite, listBuckets: aboutSite }, Object.assign(deps, { volumeMonitor }));
   expect(gauges.issues()).toMatchObject([{ code: 'volume.offline', about: { volume } }]);
 });
 
@@ -69,21 +69,21 @@ test('a catalog that hangs hides no issue that the node knows without it', async
   const time = new SimTime();
   const hanging = new Promise<never>(() => undefined);
   const rival = Promise.resolve({ fields: {}, issues: [issue('site.duplicate', {}, 'This site is running twice.')] });
-  const parts = { ...(await partsOfReporter(hanging, rival)), catalogScrubber: { knowsDamage: true } } as ServiceParts;
+  const deps = { ...(await depsOfReporter(hanging, rival)), catalogScrubber: { knowsDamage: true } } as ServiceParts;
   const gauges = statusMetrics(new MetricRegistry(), time.clock());
-  await time.run(gauges.refresh({ status: () => hanging, listBuckets: () => hanging }, parts), 10_000, 'a scrape');
+  await time.run(gauges.refresh({ status: () => hanging, listBuckets: () => hanging }, deps), 10_000, 'a scrape');
   expect(gauges.issues().map(({ code }) => code)).toEqual(['site.duplicate', 'catalog.damaged']);
 });
 
 test('a slow status does not hide the other metrics, and reaches the next scrape', async () => {
   const time = new SimTime();
   const clock = time.clock();
-  const parts = await partsOfReporter();
+  const deps = await depsOfReporter();
   const metrics = new MetricRegistry();
   const gauges = statusMetrics(metrics, clock);
   const service = { status: () => clock.sleep(20_000).then(() => status), listBuckets: async () => [bucket] };
   const scrapeAfter = async (ms: number) => {
-    const scrape = clock.sleep(ms).then(() => gauges.refresh(service, parts));
+    const scrape = clock.sleep(ms).then(() => gauges.refresh(service, deps));
     await time.run(scrape, 3_600_000, 'a scrape');
     const names = ['build_info', 'bucket_bytes', 'catalog_revision'];
     return names.filter((name) => metrics.print().includes(`\ncopyset_${name}`));
@@ -101,6 +101,6 @@ test('a status that has failed is aborted, so that its other reads do not pile u
     throw new Error('one part has failed');
   };
   const service = { status: fail, listBuckets: async () => [] };
-  await statusMetrics(new MetricRegistry(), systemClock).refresh(service, await partsOfReporter());
+  await statusMetrics(new MetricRegistry(), systemClock).refresh(service, await depsOfReporter());
   expect(signal?.aborted).toBe(true);
 });

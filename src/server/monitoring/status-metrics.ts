@@ -39,7 +39,7 @@ const maxLateMs = 120_000;
 
 type StatusMetrics = {
   /** Call this before each scrape. It never rejects. */
-  refresh(service: Pick<AdminService, 'status' | 'listBuckets'>, parts: ServiceParts): Promise<void>;
+  refresh(service: Pick<AdminService, 'status' | 'listBuckets'>, deps: ServiceParts): Promise<void>;
   /** The problems and warnings that the last refresh has found. */
   issues(): readonly ExportedIssue[];
 };
@@ -80,11 +80,11 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineTargets(gauge, clock);
   const read = statusReader(clock);
   return {
-    refresh: async (service, parts) => {
-      const { isComplete, ...reading } = await read(service, parts);
+    refresh: async (service, deps) => {
+      const { isComplete, ...reading } = await read(service, deps);
       // A node that stops releases its lease first, and must not raise an alert for that.
-      if (!isComplete && parts.serving() !== 'draining') failures.add();
-      found = { ...reading, issues: [...reading.issues, ...knownIssues(parts)] };
+      if (!isComplete && deps.serving() !== 'draining') failures.add();
+      found = { ...reading, issues: [...reading.issues, ...knownIssues(deps)] };
     },
     issues: () => found.issues,
   };
@@ -96,15 +96,15 @@ function statusReader(clock: Clock) {
   const readOwn = ownReader(clock);
   return async (
     service: Pick<AdminService, 'status' | 'listBuckets'>,
-    parts: ServiceParts,
+    deps: ServiceParts,
   ): Promise<Reading & { readonly isComplete: boolean }> => {
-    const { cluster } = parts;
-    if (cluster !== undefined && !reportsSite(cluster.nodes, cluster.name)) return readOwn(parts, statusTimeoutMs);
+    const { cluster } = deps;
+    if (cluster !== undefined && !reportsSite(cluster.nodes, cluster.name)) return readOwn(deps, statusTimeoutMs);
     const [{ value: site, isInTime }, buckets] = await Promise.all([
       readSite((call) => service.status({}, call), statusTimeoutMs),
       readBuckets((call) => service.listBuckets({ withoutCounting: true, limit: maxBuckets }, call), statusTimeoutMs),
     ]);
-    const rest = site ? { own: ownPartOf(site), issues: markExplained(site) } : await readOwn(parts, ownTimeoutMs);
+    const rest = site ? { own: ownPartOf(site), issues: markExplained(site) } : await readOwn(deps, ownTimeoutMs);
     return { ...rest, site, buckets: buckets.value, isComplete: isInTime && buckets.isInTime };
   };
 }
@@ -112,9 +112,9 @@ function statusReader(clock: Clock) {
 /** Returns a function that reads what only this node can see. A part that hangs or fails hides no other part. */
 function ownReader(clock: Clock) {
   const readers = new Map<number, ReturnType<typeof patientReader<Report>>>();
-  return async (parts: ServiceParts, timeoutMs: number) => {
+  return async (deps: ServiceParts, timeoutMs: number) => {
     const results = await Promise.all(
-      ownReports(parts).map((read, at) => getOrCreate(readers, at, () => patientReader(clock))(read, timeoutMs)),
+      ownReports(deps).map((read, at) => getOrCreate(readers, at, () => patientReader(clock))(read, timeoutMs)),
     );
     const own: OwnStatus = Object.assign({}, ...results.map(({ value }) => value?.fields));
     const issues = results.flatMap(({ value }) => value?.issues ?? []);

@@ -67,7 +67,7 @@ export class RemoteFiller implements RemoteBody, Filler {
   }
 }
 
-type ServedFillerParts = CallOptions & {
+type ServedFillerDependencies = CallOptions & {
   readonly id: number;
   readonly outbox: Sender<FillReport>;
   readonly clock: Clock;
@@ -76,13 +76,13 @@ type ServedFillerParts = CallOptions & {
 /** The end in the thread that has the body. */
 export class ServedFiller implements FillListener {
   readonly #body: Body;
-  readonly #parts: ServedFillerParts;
+  readonly #deps: ServedFillerDependencies;
   readonly #team = currentParty();
   #filler: BodyFiller | undefined;
 
-  constructor(body: Body, parts: ServedFillerParts) {
+  constructor(body: Body, deps: ServedFillerDependencies) {
     this.#body = body;
-    this.#parts = parts;
+    this.#deps = deps;
   }
 
   take(order: FillOrder): void {
@@ -91,11 +91,11 @@ export class ServedFiller implements FillListener {
   }
 
   onSlow(): void {
-    this.#parts.outbox.add({ kind: 'slow', id: this.#parts.id });
+    this.#deps.outbox.add({ kind: 'slow', id: this.#deps.id });
   }
 
   onShortened(bytes: number): void {
-    this.#parts.outbox.add({ kind: 'shortened', id: this.#parts.id, bytes });
+    this.#deps.outbox.add({ kind: 'shortened', id: this.#deps.id, bytes });
   }
 
   /** Call this when the store's call has ended. */
@@ -104,7 +104,7 @@ export class ServedFiller implements FillListener {
   }
 
   async #fill({ space, rule }: Extract<FillOrder, { kind: 'fill' }>): Promise<void> {
-    const { id, outbox, clock, signal } = this.#parts;
+    const { id, outbox, clock, signal } = this.#deps;
     try {
       this.#filler ??= new BodyFiller(this.#body, present(rule, 'the rule'), { clock, random: systemRandom, signal });
       const filled = withOwnMemory(await this.#filler.fill(space, this));

@@ -38,15 +38,15 @@ type SenderOptions = {
 
 export class BufferSender {
   readonly #buffers: AsyncIterable<PooledBuffer>;
-  readonly #parts: SenderOptions;
+  readonly #deps: SenderOptions;
   #credit = 0;
   #hasStarted = false;
   #isStopped = false;
   #wake: (() => void) | undefined;
 
-  constructor(buffers: AsyncIterable<PooledBuffer>, parts: SenderOptions) {
+  constructor(buffers: AsyncIterable<PooledBuffer>, deps: SenderOptions) {
     this.#buffers = buffers;
-    this.#parts = parts;
+    this.#deps = deps;
   }
 
   /** Adds credit. The first call starts the transfer. */
@@ -65,12 +65,12 @@ export class BufferSender {
     this.#wake?.();
     if (this.#hasStarted) return;
     void this.#buffers[Symbol.asyncIterator]().return?.();
-    this.#parts.onOver?.();
+    this.#deps.onOver?.();
   }
 
   /** Sends all buffers. Never rejects, because errors are sent to the other thread. */
   async #run(): Promise<void> {
-    const { id, outbox, onOver } = this.#parts;
+    const { id, outbox, onOver } = this.#deps;
     try {
       for await (const buffer of this.#buffers) {
         this.#send(buffer);
@@ -84,7 +84,7 @@ export class BufferSender {
   }
 
   #send(buffer: PooledBuffer): void {
-    const { id, outbox } = this.#parts;
+    const { id, outbox } = this.#deps;
     const bytes = new Uint8Array(buffer.bytes);
     buffer.release();
     this.#credit -= costOf(bytes.byteLength);
@@ -116,7 +116,7 @@ type ReceiverOptions = {
 };
 
 export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterator<PooledBuffer, undefined> {
-  readonly #parts: ReceiverOptions;
+  readonly #deps: ReceiverOptions;
   readonly #buffers: PooledBuffer[] = [];
   /** The credit that has not been granted to the sender yet. */
   #newCredit = 1;
@@ -126,8 +126,8 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
   #isOver = false;
   #waiting: PromiseWithResolvers<NextBuffer> | undefined;
 
-  constructor(parts: ReceiverOptions) {
-    this.#parts = parts;
+  constructor(deps: ReceiverOptions) {
+    this.#deps = deps;
   }
 
   [Symbol.asyncIterator](): AsyncIterator<PooledBuffer, undefined> {
@@ -140,7 +140,7 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#isOver) return ended;
     if (this.#window === undefined) {
-      this.#window = this.#parts.takeWindow();
+      this.#window = this.#deps.takeWindow();
       if (this.#window !== undefined) this.#newCredit += windowBytes;
     }
     if (this.#window === undefined || this.#isCreditDue) this.#grantCredit();
@@ -150,7 +150,7 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
 
   /** Releases unread data and stops the sender. */
   async return(): Promise<NextBuffer> {
-    if (!this.#isOver) this.#parts.outbox.add({ kind: 'stop', id: this.#parts.id });
+    if (!this.#isOver) this.#deps.outbox.add({ kind: 'stop', id: this.#deps.id });
     this.#discard();
     this.#finish();
     return ended;
@@ -187,7 +187,7 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
   }
 
   #grantCredit(): void {
-    const { id, outbox } = this.#parts;
+    const { id, outbox } = this.#deps;
     outbox.add({ kind: 'draw', id, credit: this.#newCredit });
     this.#newCredit = 0;
   }
@@ -201,7 +201,7 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
     if (this.#isOver) return;
     this.#isOver = true;
     this.#settle(({ resolve }) => resolve(ended));
-    this.#parts.onOver?.();
+    this.#deps.onOver?.();
   }
 
   #settle(act: (waiting: PromiseWithResolvers<NextBuffer>) => void): void {

@@ -33,7 +33,7 @@ const oldKeyLabel = utf8('copyset old data key');
 const keyBytes = 32;
 const maxReplacedKeys = 100;
 
-export type DataKeyParts = { readonly kv: Kv; readonly random: Random };
+export type DataKeyDependencies = { readonly kv: Kv; readonly random: Random };
 
 type OpenOptions = CallOptions & {
   /** A root key that this one replaces stays valid, because other nodes still run with it. */
@@ -47,7 +47,7 @@ type OpenOptions = CallOptions & {
  * the same time.
  */
 export async function openDataKey(
-  { kv, random }: DataKeyParts,
+  { kv, random }: DataKeyDependencies,
   rootSecret: string,
   { keepsOldRootKey = false, ...options }: OpenOptions = {},
 ): Promise<Uint8Array | undefined> {
@@ -163,8 +163,12 @@ type NewRootSecret = {
  * key revokes the old one. The data key stays, so this is only for a root key that is not suspected to be known. A key
  * that was accepted after `runningSecret`, the one with which this process runs, is dropped.
  */
-export function acceptRootSecret(parts: DataKeyParts, secret: NewRootSecret, options: CallOptions = {}): Promise<void> {
-  return changeRecord(parts.kv, (record) => withRootSecret(record, secret, parts.random), options);
+export function acceptRootSecret(
+  deps: DataKeyDependencies,
+  secret: NewRootSecret,
+  options: CallOptions = {},
+): Promise<void> {
+  return changeRecord(deps.kv, (record) => withRootSecret(record, secret, deps.random), options);
 }
 
 /**
@@ -172,7 +176,7 @@ export function acceptRootSecret(parts: DataKeyParts, secret: NewRootSecret, opt
  * key and names that one, the replacement is withdrawn.
  */
 export function beginReplacement(
-  { kv, random }: DataKeyParts,
+  { kv, random }: DataKeyDependencies,
   { keepsAdminKeys, ...secret }: NewRootSecret & { readonly keepsAdminKeys: boolean },
   options: CallOptions = {},
 ): Promise<void> {
@@ -230,7 +234,7 @@ function commitOf(stored: Stored<DataKeyRecord> | undefined, record: DataKeyReco
 }
 
 /** Re-encrypts with the data key all secrets that were created while that key could not be decrypted. */
-async function updateSecrets({ kv, random }: DataKeyParts, box: SecretBox, options: CallOptions): Promise<void> {
+async function updateSecrets({ kv, random }: DataKeyDependencies, box: SecretBox, options: CallOptions): Promise<void> {
   for (const { accessKeyId, encryptedSecret } of await listAccessKeys(kv, options)) {
     const updated = box.update(accessKeyId, encryptedSecret, random);
     if (updated !== undefined) await changeAccessKey(kv, accessKeyId, { encryptedSecret: updated }, options);

@@ -19,7 +19,7 @@ import type { Kv } from '../kv/kv.ts';
 /** The tokens of one scope cannot push out those of another. */
 export type Token = { readonly scope: string; readonly id: string; readonly expiresAtMs: number };
 
-type Parts = {
+type Dependencies = {
   readonly kv: Kv;
   readonly clock: Clock;
   /** Called when the catalog has failed or is slow. */
@@ -31,15 +31,15 @@ const sweptRecords = 100;
 const catalogTimeoutMs = 3_000;
 
 export class EndedTokens {
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
   /** Rejects if the catalog fails. */
   async has(token: Token, options: CallOptions): Promise<boolean> {
-    return includes((await readRecord(this.#parts.kv, endedTokensCodec, keyOf(token), options))?.record, token);
+    return includes((await readRecord(this.#deps.kv, endedTokensCodec, keyOf(token), options))?.record, token);
   }
 
   /** Like `has`, but resolves with undefined if the catalog fails or is slow. */
@@ -58,7 +58,7 @@ export class EndedTokens {
   }
 
   async #store(token: Token, options: CallOptions): Promise<boolean> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock } = this.#deps;
     const key = keyOf(token);
     const first = await readRecord(kv, endedTokensCodec, key, options);
     // A catalog that rejects writes can still tell that the token has ended.
@@ -74,7 +74,7 @@ export class EndedTokens {
 
   /** Deletes records whose tokens have all expired. */
   async #sweep(options: CallOptions): Promise<void> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock } = this.#deps;
     const { entries } = await kv.range({ ...allEndedTokens, limit: sweptRecords }, options);
     const deletions = entries
       .filter(({ value }) => endedTokensCodec.decode(value).tokens.every((each) => each.expiresAtMs < clock.wallMs()))
@@ -83,13 +83,13 @@ export class EndedTokens {
   }
 
   async #ifCatalogWorks<T>(work: (call: CallOptions) => Promise<T>, options: CallOptions): Promise<T | undefined> {
-    using limit = deadline(this.#parts.clock, catalogTimeoutMs, 'checking a token in the catalog', options);
+    using limit = deadline(this.#deps.clock, catalogTimeoutMs, 'checking a token in the catalog', options);
     try {
       return await raceAbort(work({ signal: limit.signal }), limit.signal);
     } catch (error) {
       throwIfAborted(options.signal);
       throwIfBug(error);
-      this.#parts.onFailure(error);
+      this.#deps.onFailure(error);
       return undefined;
     }
   }

@@ -77,14 +77,14 @@ const sessionCodec = defineRecord('session', 1, fields);
 /** What a request says about its sender. Without a token, the id is that of a permanent key. */
 export type CredentialId = { readonly accessKeyId: string; readonly sessionToken?: string | undefined };
 
-type Parts = { readonly credentials: Credentials; readonly clock: Clock };
+type Dependencies = { readonly credentials: Credentials; readonly clock: Clock };
 
 /**
  * Rejects with `access.denied` if a source is missing or disabled, and with `request.invalid` if the policy is invalid
  * or the token would be too large. Temporary credentials cannot be a source, so they cannot extend their own life.
  */
 export async function issueTemporaryCredentials(
-  { credentials, clock, random }: Parts & { readonly random: Random },
+  { credentials, clock, random }: Dependencies & { readonly random: Random },
   { source, durationMs, policy }: Grant,
   options: CallOptions = {},
 ): Promise<TemporaryCredentials> {
@@ -111,15 +111,15 @@ export async function issueTemporaryCredentials(
 
 /** Finds the secret and the identity that belong to an access key id, whether it is permanent or temporary. */
 export class CredentialFinder {
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   /** Decrypted tokens, by access key id. */
   readonly #cache = new BoundedMap<
     string,
     { readonly token: string; readonly secrets: string; readonly opened: Opened }
   >(maxCachedSessions);
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
   /**
@@ -128,13 +128,13 @@ export class CredentialFinder {
    */
   find({ accessKeyId, sessionToken }: CredentialId, options: CallOptions = {}): Promise<Credential | undefined> {
     if (sessionToken !== undefined) return this.#findTemporary(accessKeyId, sessionToken, options);
-    return isRoleId(accessKeyId) ? Promise.resolve(undefined) : this.#parts.credentials.find(accessKeyId, options);
+    return isRoleId(accessKeyId) ? Promise.resolve(undefined) : this.#deps.credentials.find(accessKeyId, options);
   }
 
   async #findTemporary(accessKeyId: string, token: string, options: CallOptions): Promise<Credential> {
     const [, ids, sealed = ''] = (token.length <= maxTokenLength && /^([\w-]+)\.([\w-]+)$/.exec(token)) || [];
     if (ids === undefined || !/^ASIA[0-9A-F]{16}$/.test(accessKeyId)) throw invalidToken();
-    const { credentials, clock } = this.#parts;
+    const { credentials, clock } = this.#deps;
     const sources = await findSources(credentials, Buffer.from(ids, 'base64url').toString().split(','), options);
     if (sources === undefined) throw invalidToken();
     const secrets = secretsOf(sources);

@@ -12,8 +12,8 @@ const variable = ['$', '{ROOT_SECRET}'].join('');
 
 function emptySite() {
   const random = seededRandom(1);
-  const parts = { kv: new MemoryKv({ random }), clock: systemClock, random, process: newId<ProcessId>(random) };
-  return { ...parts, open: (rootSecret: string) => openClusterKeys({ ...parts, durationMs: 1000, rootSecret }, {}) };
+  const deps = { kv: new MemoryKv({ random }), clock: systemClock, random, process: newId<ProcessId>(random) };
+  return { ...deps, open: (rootSecret: string) => openClusterKeys({ ...deps, durationMs: 1000, rootSecret }, {}) };
 }
 
 test('the name of a variable is no secret for a new site of nodes, but a site that has it still starts', async () => {

@@ -24,13 +24,13 @@ import type { Volume } from '../volume/volume.ts';
 import { collectorsOf } from './assign-work.ts';
 import { EngineVolumes } from './engine-volumes.ts';
 import type { SettingsChange } from './membership.ts';
-import type { NodeParts } from './node-parts.ts';
+import type { NodeDependencies } from './node-parts.ts';
 import { VolumeReports } from './volume-reports.ts';
 
 export class ClusterVolumes implements Duties {
   readonly node: string;
   readonly engines: EngineVolumes;
-  readonly #parts: NodeParts;
+  readonly #deps: NodeDependencies;
   readonly #reports: VolumeReports;
   /** The catalog's entries as they were last read. Invariant: only one load at a time reads and replaces them. */
   #loaded = new Map<VolumeId, Scanned<VolumeEntry>>();
@@ -41,12 +41,12 @@ export class ClusterVolumes implements Duties {
   /** Called when a volume has a new owner or none, or is reported as failing, so that it should be checked. */
   onChange: () => void = () => undefined;
 
-  constructor(parts: NodeParts) {
-    const { membership, directory } = parts;
-    this.#parts = parts;
+  constructor(deps: NodeDependencies) {
+    const { membership, directory } = deps;
+    this.#deps = deps;
     this.node = membership.name;
-    this.#reports = new VolumeReports(parts);
-    this.engines = new EngineVolumes(parts, {
+    this.#reports = new VolumeReports(deps);
+    this.engines = new EngineVolumes(deps, {
       current: (id) => this.own(id) ?? this.#remote(id),
       release: (id) => this.#release(id),
       onChange: () => this.onChange(),
@@ -58,7 +58,7 @@ export class ClusterVolumes implements Duties {
 
   /** Loads the registry and opens the volumes that belong to this node. */
   async start(call: CallOptions = {}): Promise<void> {
-    const { storage, directory, membership } = this.#parts;
+    const { storage, directory, membership } = this.#deps;
     await this.#reload({ ...call, isDoubted: false });
     await membership.refresh(call);
     const own = storage.registry.all().filter(({ entry }) => entry.state !== 'lost' && this.mayOpen(entry));
@@ -75,28 +75,28 @@ export class ClusterVolumes implements Duties {
   /** From now on the heartbeat keeps its list of volumes, so that others can tell what a stopped node had. */
   stop(): void {
     this.#isStopped = true;
-    void this.#parts.membership.lease.report({ checksVolumes: false });
+    void this.#deps.membership.lease.report({ checksVolumes: false });
   }
 
   /** The volume, if this node has it open and has checked it. Other nodes may call only these. */
   own(id: VolumeId): Volume | undefined {
-    const registered = this.#parts.storage.registry.get(id);
+    const registered = this.#deps.storage.registry.get(id);
     return registered?.isOnOtherNode === false ? registered.volume : undefined;
   }
 
   isCoordinator(): boolean {
-    return this.#parts.membership.coordinator === this.node;
+    return this.#deps.membership.coordinator === this.node;
   }
 
   ownSlices(count: number): readonly number[] {
     const first = this.isCoordinator() ? [0] : [];
     if (count === 1) return first;
-    const collectors = collectorsOf(this.#parts.membership.nodes, count);
+    const collectors = collectorsOf(this.#deps.membership.nodes, count);
     return [...first, ...collectors.flatMap((name, index) => (index > 0 && name === this.node ? index : []))];
   }
 
   judges(id: VolumeId): boolean {
-    const { storage, directory, membership } = this.#parts;
+    const { storage, directory, membership } = this.#deps;
     if (membership.ownerOf(id) !== undefined) return false;
     if (directory.held.includes(id)) return true;
     if (isUrl(storage.registry.get(id)?.entry.path ?? '')) return this.isCoordinator();
@@ -109,11 +109,11 @@ export class ClusterVolumes implements Duties {
 
   /** Whether this node restores the missing copies on a volume, which is the job of the volume's owner. */
   fills(id: VolumeId): boolean {
-    return this.#parts.membership.ownerOf(id) === undefined;
+    return this.#deps.membership.ownerOf(id) === undefined;
   }
 
   mayOpen(entry: VolumeEntry): boolean {
-    const { directory, membership } = this.#parts;
+    const { directory, membership } = this.#deps;
     if (directory.volume(entry.id) !== undefined) return true;
     if (membership.ownerOf(entry.id) !== undefined || membership.lease.problem !== undefined) return false;
     return isUrl(entry.path) ? this.engines.isMyTurn(entry) : this.#isWithOwnDisks(entry);
@@ -124,14 +124,14 @@ export class ClusterVolumes implements Duties {
   }
 
   async waitForOtherWriters(call: CallOptions): Promise<void> {
-    const barrier = await this.#parts.membership.raiseBarrier(call);
+    const barrier = await this.#deps.membership.raiseBarrier(call);
     await barrier.passed(call);
   }
 
   /** Whether the volume is in the same node-level failure domain as a disk that this node has been given. */
   #isWithOwnDisks({ id }: VolumeEntry): boolean {
-    const { nodeOf = String } = this.#parts.storage.registry;
-    return this.#parts.directory.local.some((known) => nodeOf(known.id) === nodeOf(id));
+    const { nodeOf = String } = this.#deps.storage.registry;
+    return this.#deps.directory.local.some((known) => nodeOf(known.id) === nodeOf(id));
   }
 
   /**
@@ -139,7 +139,7 @@ export class ClusterVolumes implements Duties {
    * lists it. If two nodes do this at the same time, at least one of them sees the other and does not open the volume.
    */
   async #reserve(id: VolumeId): Promise<boolean> {
-    const { membership, directory } = this.#parts;
+    const { membership, directory } = this.#deps;
     assert(directory.held.includes(id), 'a node announces a volume before it opens it');
     this.#reported = directory.held.join();
     if (!(await membership.lease.report({ volumes: directory.held }))) return false;
@@ -156,7 +156,7 @@ export class ClusterVolumes implements Duties {
 
   /** Applies only what has changed in the catalog, because this node may be about to commit other changes. */
   async #load({ isDoubted, ...call }: SettingsChange): Promise<void> {
-    const { database, storage, directory } = this.#parts;
+    const { database, storage, directory } = this.#deps;
     const { registry, layouts } = storage;
     const before = this.#loaded;
     // Most changes of the settings leave all volumes as they were, so only a new revision is decoded.
@@ -188,7 +188,7 @@ export class ClusterVolumes implements Duties {
 
   /** Closes a volume and gives up its ownership. */
   async #release(id: VolumeId, how: 'release' | 'setAside' = 'release'): Promise<void> {
-    const { directory, log } = this.#parts;
+    const { directory, log } = this.#deps;
     const closing = directory[how](id);
     assert(directory.volume(id) === undefined, 'a node lets go of a volume before it tells the other nodes');
     this.#update();
@@ -197,7 +197,7 @@ export class ClusterVolumes implements Duties {
 
   #update(): void {
     if (this.#isStopped) return;
-    const { storage, directory, membership, connections } = this.#parts;
+    const { storage, directory, membership, connections } = this.#deps;
     this.engines.update();
     for (const registered of storage.registry.all()) {
       const isOpenHere = !registered.isOnOtherNode && directory.volume(registered.entry.id) !== undefined;
@@ -230,7 +230,7 @@ export class ClusterVolumes implements Duties {
 
   /** The owner, or else the node whose disk it is, as far as that is known. */
   #nodeOf({ id, path, domain }: VolumeEntry): string | undefined {
-    const { membership, directory } = this.#parts;
+    const { membership, directory } = this.#deps;
     const owner = membership.ownerOf(id);
     if (owner !== undefined || isUrl(path)) return owner?.name;
     const lastOwner = membership.formerOwnerOf(id);
@@ -239,7 +239,7 @@ export class ClusterVolumes implements Duties {
   }
 
   #remote(id: VolumeId): Volume | undefined {
-    const { membership, connections, storage } = this.#parts;
+    const { membership, connections, storage } = this.#deps;
     const [owner, entry] = [membership.ownerOf(id), storage.registry.get(id)?.entry];
     return owner && entry && connections.volumeOn(owner, entry);
   }

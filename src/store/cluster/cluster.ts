@@ -41,10 +41,10 @@ import {
   startingReport,
 } from './node-calls.ts';
 import { NodeConnections, type NodeConnectionsOptions } from './node-connections.ts';
-import type { NodeParts } from './node-parts.ts';
+import type { NodeDependencies } from './node-parts.ts';
 import { applyLabels } from './topology.ts';
 
-export type ClusterOptions = Pick<NodeParts, 'database' | 'directory' | 'clock' | 'log' | 'leaseMs'> &
+export type ClusterOptions = Pick<NodeDependencies, 'database' | 'directory' | 'clock' | 'log' | 'leaseMs'> &
   Pick<NodeConnectionsOptions, 'connect' | 'runner' | 'readDirectly'> & {
     readonly joined: JoinedNode;
     /** Asks the servers of the catalog's database for their state. */
@@ -361,7 +361,7 @@ class CopiedVolumes {
     return [...this.#tested].flatMap(([id, { isCopy }]) => (isCopy ? id : []));
   }
 
-  async round({ directory, membership, storage }: Pick<NodeParts, 'directory' | 'membership' | 'storage'>) {
+  async round({ directory, membership, storage }: Pick<NodeDependencies, 'directory' | 'membership' | 'storage'>) {
     const ownerOf = (id: VolumeId) =>
       storage.registry.isAvailable(id) ? membership.ownerOf(id)?.lease.process : undefined;
     const tested = new Map(this.#tested.entries().filter(([id, { process }]) => ownerOf(id) === process));

@@ -21,7 +21,7 @@ import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import type { Volume } from '../volume/volume.ts';
 import { eligibleEngineOwners, planOpeningOrder } from './assign-work.ts';
 import { type HandOverRequest, handOverCall } from './node-calls.ts';
-import type { NodeParts } from './node-parts.ts';
+import type { NodeDependencies } from './node-parts.ts';
 import { roamingVolume } from './roaming-volume.ts';
 
 export type Ownership = {
@@ -64,7 +64,7 @@ class Durations<Key> {
 }
 
 export class EngineVolumes {
-  readonly #parts: NodeParts;
+  readonly #deps: NodeDependencies;
   readonly #ownership: Ownership;
   readonly #volumes = new Map<VolumeId, Volume>();
   readonly #unowned = new Durations<VolumeId>();
@@ -81,15 +81,15 @@ export class EngineVolumes {
   /** When this node last handed over each volume. It does not take such a volume back at once. */
   readonly #givenAtMs = new Map<VolumeId, number>();
 
-  constructor(parts: NodeParts, ownership: Ownership) {
-    this.#parts = parts;
+  constructor(deps: NodeDependencies, ownership: Ownership) {
+    this.#deps = deps;
     this.#ownership = ownership;
   }
 
   /** The volume as this node calls it while it does not own it. */
   volume({ entry }: RegisteredVolume): Volume {
     const { id } = entry;
-    const { clock, leaseMs } = this.#parts;
+    const { clock, leaseMs } = this.#deps;
     const isWorthWaiting = () => this.#leasesOf(this.#offline, id) < patienceLeases;
     const current = () => this.#ownership.current(id);
     return getOrCreate(this.#volumes, id, () => roamingVolume({ id, current, isWorthWaiting, clock, leaseMs }));
@@ -97,7 +97,7 @@ export class EngineVolumes {
 
   /** Whether this node may try to open a volume that has no owner. */
   isMyTurn({ id, state }: VolumeEntry): boolean {
-    const { membership, clock, leaseMs } = this.#parts;
+    const { membership, clock, leaseMs } = this.#deps;
     if (state === 'lost' || state === 'retired' || this.#granted.has(id)) return true;
     if (clock.monotonicMs() - (this.#givenAtMs.get(id) ?? Number.NEGATIVE_INFINITY) < turnLeases * leaseMs)
       return false;
@@ -107,7 +107,7 @@ export class EngineVolumes {
 
   /** Call this whenever the heartbeats were read. */
   update(): void {
-    const { membership, directory, clock } = this.#parts;
+    const { membership, directory, clock } = this.#deps;
     const nowMs = clock.monotonicMs();
     const all = this.#inUse();
     const held = new Set(directory.held);
@@ -133,7 +133,7 @@ export class EngineVolumes {
 
   /** Steps 2 and 3. Call this about once per second. */
   async round(call: CallOptions): Promise<void> {
-    const { membership, directory, connections, clock, leaseMs, log } = this.#parts;
+    const { membership, directory, connections, clock, leaseMs, log } = this.#deps;
     const cutOffFor = this.#leasesOf(this.#cutOff, membership.name);
     if (cutOffFor >= cutOffLeases && membership.lease.problem === undefined) {
       for (const id of this.#own()) {
@@ -160,7 +160,7 @@ export class EngineVolumes {
 
   /** Answers another node's request for a volume. Resolves with true when the volume was given up. */
   async handOver({ volume: id, load }: HandOverRequest): Promise<boolean> {
-    const { storage, directory, membership, clock, log } = this.#parts;
+    const { storage, directory, membership, clock, log } = this.#deps;
     const own = this.#own();
     const volume = directory.volume(id);
     if (volume === undefined || !own.includes(id)) return false;
@@ -180,7 +180,7 @@ export class EngineVolumes {
 
   /** The volumes to ask for: those that are offline on their owner, or else one of the most loaded node. */
   #wanted(): RegisteredVolume[] {
-    const { membership } = this.#parts;
+    const { membership } = this.#deps;
     const others = this.#inUse().filter(({ entry }) => membership.ownerOf(entry.id) !== undefined);
     const offline = others.filter(({ entry }) => this.#leasesOf(this.#offline, entry.id) >= unreachableLeases);
     if (offline.length > 0 || others.length === 0) return offline;
@@ -191,22 +191,22 @@ export class EngineVolumes {
   }
 
   #inUse(): RegisteredVolume[] {
-    return this.#parts.storage.registry.holding().filter(({ entry }) => isUrl(entry.path));
+    return this.#deps.storage.registry.holding().filter(({ entry }) => isUrl(entry.path));
   }
 
   #own(): VolumeId[] {
-    return this.#inEngines(this.#parts.directory.held);
+    return this.#inEngines(this.#deps.directory.held);
   }
 
   #loadOf({ name, heartbeat }: NodeState): number {
-    return (name === this.#parts.membership.name ? this.#own() : this.#inEngines(heartbeat.volumes ?? [])).length;
+    return (name === this.#deps.membership.name ? this.#own() : this.#inEngines(heartbeat.volumes ?? [])).length;
   }
 
   #inEngines(ids: readonly VolumeId[]): VolumeId[] {
-    return ids.filter((id) => isUrl(this.#parts.storage.registry.get(id)?.entry.path ?? ''));
+    return ids.filter((id) => isUrl(this.#deps.storage.registry.get(id)?.entry.path ?? ''));
   }
 
   #leasesOf<Key>(durations: Durations<Key>, key: Key): number {
-    return durations.of(key, this.#parts.clock.monotonicMs()) / this.#parts.leaseMs;
+    return durations.of(key, this.#deps.clock.monotonicMs()) / this.#deps.leaseMs;
   }
 }

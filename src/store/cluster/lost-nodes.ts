@@ -27,7 +27,7 @@ import { HoldingsScan } from '../replica/holdings-scan.ts';
 import { LayoutPlanner } from '../replica/layout-planner.ts';
 import type { RegisteredVolume, VolumeRegistry } from '../replica/volume-registry.ts';
 import type { Storage } from '../startup/storage.ts';
-import type { NodeParts } from './node-parts.ts';
+import type { NodeDependencies } from './node-parts.ts';
 
 export const defaultNodeLostAfterMs = 10 * 60_000;
 export const lostNodesPauseMs = 1_000;
@@ -61,7 +61,7 @@ export function obstacleInCounts({ copies, remaining, engines = 0, down, ofCodes
   return 4 * down > remaining - engines + down ? 'more than a quarter of the nodes are down' : undefined;
 }
 
-type Parts = Pick<NodeParts, 'membership' | 'log' | 'clock'> & { readonly storage: Storage };
+type Dependencies = Pick<NodeDependencies, 'membership' | 'log' | 'clock'> & { readonly storage: Storage };
 type Watched = {
   readonly sinceMs: number;
   downMs: number;
@@ -75,18 +75,18 @@ type Evidence = {
 };
 
 export class LostNodes {
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   readonly #holdings: HoldingsScan;
   readonly #lostAfterMs: number;
   /** The nodes that are down and whose disks still have partitions, each with the time for which it has been down. */
   #watched = new Map<string, Watched>();
   #lastRoundMs: number;
 
-  constructor(parts: Parts, lostAfterMs: number) {
-    this.#parts = parts;
-    this.#holdings = new HoldingsScan(parts.storage);
+  constructor(deps: Dependencies, lostAfterMs: number) {
+    this.#deps = deps;
+    this.#holdings = new HoldingsScan(deps.storage);
     this.#lostAfterMs = lostAfterMs;
-    this.#lastRoundMs = parts.clock.monotonicMs();
+    this.#lastRoundMs = deps.clock.monotonicMs();
   }
 
   /** The nodes that are down and have not been given up. Only the coordinator knows the obstacles. */
@@ -97,7 +97,7 @@ export class LostNodes {
   }
 
   async round(call: CallOptions): Promise<void> {
-    const { storage, membership, clock } = this.#parts;
+    const { storage, membership, clock } = this.#deps;
     // Time in which this node was paused or cut off from the catalog does not count.
     const passedMs = Math.min(2 * lostNodesPauseMs, clock.monotonicMs() - this.#lastRoundMs);
     this.#lastRoundMs = clock.monotonicMs();
@@ -134,7 +134,7 @@ export class LostNodes {
     { counts, classes }: { readonly counts: NodeCounts; readonly classes: ReadonlySet<number> },
     call: CallOptions,
   ): Promise<void> {
-    const { membership, clock } = this.#parts;
+    const { membership, clock } = this.#deps;
     const watched = this.#watched.get(name) as Watched;
     const isInMaintenance = membership.nodes.some((node) => node.name === name && node.isInMaintenance);
     watched.obstacle = isInMaintenance ? 'it is in maintenance' : obstacleInCounts(counts);
@@ -154,7 +154,7 @@ export class LostNodes {
    * Marks the node's disks as lost, unless it has returned. Returns the reason if the site cannot do without the node.
    */
   async #giveUp(node: string, { ids, classes, holdings }: Evidence, call: CallOptions): Promise<string | undefined> {
-    const { storage, membership, log } = this.#parts;
+    const { storage, membership, log } = this.#deps;
     assert(node !== membership.name, 'a node never gives up itself');
     const planning = { ...call, planner: new LayoutPlanner() };
     if ((await planRemoval(storage, ids, planning)).overfull.length > 0)
@@ -184,7 +184,7 @@ export class LostNodes {
   }
 
   #isUp(name: string): boolean {
-    return this.#parts.membership.nodes.some((node) => node.name === name && node.isLive);
+    return this.#deps.membership.nodes.some((node) => node.name === name && node.isLive);
   }
 
   /** Whether the site would use the disk if its node were up. A disk that an operator took out does not count. */
@@ -194,7 +194,7 @@ export class LostNodes {
 
   #hasPartitions({ entry: { id, state } }: RegisteredVolume): boolean {
     if (state !== 'draining') return state === 'active';
-    const layouts = this.#parts.storage.layouts.allCached();
+    const layouts = this.#deps.storage.layouts.allCached();
     return layouts.some(({ moving }) => moving.values().some((previous) => previous.includes(id)));
   }
 }

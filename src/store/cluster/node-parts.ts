@@ -7,7 +7,7 @@ import type { Storage } from '../startup/storage.ts';
 import type { Membership } from './membership.ts';
 import type { NodeConnections } from './node-connections.ts';
 
-export type NodeParts = {
+export type NodeDependencies = {
   /** The catalog without the lease's checks. */
   readonly database: Kv;
   readonly membership: Membership;

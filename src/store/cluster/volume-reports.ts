@@ -12,30 +12,30 @@
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { HeartbeatReport } from '../catalog/lease.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
-import type { NodeParts } from './node-parts.ts';
+import type { NodeDependencies } from './node-parts.ts';
 
 /** Two rounds of checks end at most three seconds apart, even if a disk hangs. */
 const stuckAfterMs = 4_000;
 
 export class VolumeReports {
-  readonly #parts: NodeParts;
+  readonly #deps: NodeDependencies;
   #checkedAtMs = Number.NEGATIVE_INFINITY;
   /** The latest report, as JSON. */
   #sent = '';
 
-  constructor(parts: NodeParts) {
-    this.#parts = parts;
+  constructor(deps: NodeDependencies) {
+    this.#deps = deps;
   }
 
   /** Call this after each round of checks. */
   noteChecks(): void {
-    this.#checkedAtMs = this.#parts.clock.monotonicMs();
+    this.#checkedAtMs = this.#deps.clock.monotonicMs();
     this.send();
   }
 
   /** Step 1. Sends a heartbeat at once if the report has changed. */
   send(): void {
-    const { storage, directory, membership, clock } = this.#parts;
+    const { storage, directory, membership, clock } = this.#deps;
     const own = directory.held.flatMap((id) => storage.registry.get(id) ?? []);
     const report: HeartbeatReport = {
       checksVolumes: clock.monotonicMs() - this.#checkedAtMs < stuckAfterMs,
@@ -50,7 +50,7 @@ export class VolumeReports {
 
   /** Records what the owner says about a volume. Returns true if the volume should be checked at once. */
   receive(registered: RegisteredVolume): boolean {
-    const { membership, connections } = this.#parts;
+    const { membership, connections } = this.#deps;
     const { entry, isOnOtherNode, reported: before } = registered;
     const owner = isOnOtherNode ? membership.ownerOf(entry.id) : undefined;
     const { checksVolumes = false, failingVolumes = [], hasSpace, isLowOnSpace } = owner?.heartbeat ?? {};

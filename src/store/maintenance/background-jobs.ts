@@ -207,10 +207,10 @@ async function startSpreading(options: BackgroundOptions, runner: JobRunner, cal
 }
 
 async function monitorVolumes(
-  parts: BackgroundOptions & Pick<BackgroundJobs, 'volumeMonitor' | 'positions'>,
+  deps: BackgroundOptions & Pick<BackgroundJobs, 'volumeMonitor' | 'positions'>,
   signal: AbortSignal,
 ): Promise<void> {
-  const { storage, directory, duties, volumeMonitor, positions } = parts;
+  const { storage, directory, duties, volumeMonitor, positions } = deps;
   const isGone = (id: VolumeId) => volumeMonitor.healthOf(id).state === 'gone';
   const outcomes = await Promise.allSettled([
     reopenVolumes({ storage, directory, positions, duties, clock: storage.repair.clock }, isGone),

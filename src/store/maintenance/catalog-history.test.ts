@@ -172,19 +172,19 @@ test('a pass that is running while the database is replaced drops no repair', as
 
 test('a mark that cannot be read is reported, unless its whole volume fails', async () => {
   const time = new SimTime();
-  const parts = { clock: time.clock(), random, log };
-  const runner = new JobRunner(parts);
-  const history = new CatalogHistory({ ...parts, runner });
+  const deps = { clock: time.clock(), random, log };
+  const runner = new JobRunner(deps);
+  const history = new CatalogHistory({ ...deps, runner });
   const error = new CopysetError('disk.io', 'bad sector');
   const fail = () => Promise.reject(error);
-  const volume = new MemoryVolume({ id: newId<VolumeId>(random), clock: parts.clock });
+  const volume = new MemoryVolume({ id: newId<VolumeId>(random), clock: deps.clock });
   history.watch(wrapVolume(volume, { markFile: { read: fail, write: fail } }));
   const story = async () => {
     await history.start({ kv: new MemoryKv({ random }), hasJournals: true }, {});
-    await parts.clock.sleep(90_000);
+    await deps.clock.sleep(90_000);
     expect(runner.failing()).toMatchObject([{ name: 'catalog marks', reason: expect.stringContaining(volume.id) }]);
     volume.fail(error);
-    await parts.clock.sleep(30_000);
+    await deps.clock.sleep(30_000);
     expect(runner.failing()).toEqual([]);
   };
   await time.run(story(), 200_000, 'the marks');

@@ -41,8 +41,8 @@ function collectFor(options: Pick<CollectionOptions, 'duties' | 'minSlices' | 'm
     const { blocks } = storage.context;
     const garbage = Array.from({ length: 100 }, (_, at) => blocks.seal([utf8(`${at}`)], 3));
     for (const block of garbage) await storage.registry.answering()[0]?.put(block);
-    const parts = { storage: { ...storage, layouts: storage.repair.layouts }, jobs: new Jobs(clock), log: silentLog };
-    const collection = new Collection({ ...parts, collectPeriodMs: minute, ...options });
+    const deps = { storage: { ...storage, layouts: storage.repair.layouts }, jobs: new Jobs(clock), log: silentLog };
+    const collection = new Collection({ ...deps, collectPeriodMs: minute, ...options });
     for (; time.nowMs < 10 * minute; await clock.sleep(collection.checkMs))
       await collection.round(new AbortController().signal);
     const quarters = new Set((await listBlocks(storage)).map(({ name }) => partitionOf(name) >> 8));
@@ -72,8 +72,8 @@ test('rounds fail while the passes keep failing, and such passes do not wait for
   const clock = time.clock();
   const history = async () => {
     const storage = await startMemoryStorage({ volumes: 3, clock });
-    const parts = { storage: { ...storage, layouts: storage.repair.layouts }, jobs: new Jobs(clock), log: silentLog };
-    const collection = new Collection({ ...parts, collectPeriodMs: 60 * minute, duties: allDuties });
+    const deps = { storage: { ...storage, layouts: storage.repair.layouts }, jobs: new Jobs(clock), log: silentLog };
+    const collection = new Collection({ ...deps, collectPeriodMs: 60 * minute, duties: allDuties });
     const key = bucketKey('damaged');
     const lastRoundAt = async (endMs: number) => {
       const { signal } = new AbortController();
@@ -98,11 +98,11 @@ test('a pass that hangs can be watched, although the rounds go on', async () => 
     await clock.sleep(minute);
     const upload = new WriteSession(storage.context, { classId: 3, quorum: 2 });
     await upload.write([utf8('unfinished')]);
-    const parts = { storage: { ...storage, layouts: storage.repair.layouts }, jobs: new Jobs(clock), log: silentLog };
-    const collection = new Collection({ ...parts, collectPeriodMs: minute, duties: allDuties });
+    const deps = { storage: { ...storage, layouts: storage.repair.layouts }, jobs: new Jobs(clock), log: silentLog };
+    const collection = new Collection({ ...deps, collectPeriodMs: minute, duties: allDuties });
     for (; time.nowMs < 10 * minute; await clock.sleep(minute)) await collection.round(new AbortController().signal);
     expect(await settlesWithin(collection.passEnded({}), minute, { clock })).toBe(false);
-    expect(parts.jobs.advancedAtMs('collect')).toBeLessThan(5 * minute);
+    expect(deps.jobs.advancedAtMs('collect')).toBeLessThan(5 * minute);
     upload.end();
     await collection.passEnded({});
   };
@@ -114,8 +114,8 @@ test('rounds fail while the passes keep leaving out the same online volume', asy
   const clock = time.clock();
   const history = async () => {
     const storage = await startMemoryStorage({ volumes: 3, clock });
-    const parts = { storage: { ...storage, layouts: storage.repair.layouts }, jobs: new Jobs(clock), log: silentLog };
-    const collection = new Collection({ ...parts, collectPeriodMs: minute, duties: allDuties });
+    const deps = { storage: { ...storage, layouts: storage.repair.layouts }, jobs: new Jobs(clock), log: silentLog };
+    const collection = new Collection({ ...deps, collectPeriodMs: minute, duties: allDuties });
     const { signal } = new AbortController();
     const roundAfterPass = async () => {
       await clock.sleep(minute);

@@ -43,9 +43,8 @@ async function start() {
   await storage.store.createBucket('models');
   const blocks: BlockAddress[] = [];
   for (let at = 0; at < 9; at++) blocks.push(await putBlock(storage, 'models', `${at}`));
-  const parts = { catalog: { journals: () => [] }, log: silentLog, onMissing: () => undefined };
-  const newPositions = () =>
-    new VolumePositions({ ...parts, storage: { ...storage, layouts: storage.repair.layouts } });
+  const deps = { catalog: { journals: () => [] }, log: silentLog, onMissing: () => undefined };
+  const newPositions = () => new VolumePositions({ ...deps, storage: { ...storage, layouts: storage.repair.layouts } });
   let positions = newPositions();
   await positions.record();
   const restart = async () => {

@@ -16,11 +16,15 @@ type Context = Pick<ObjectContext, 'kv' | 'clock' | 'stamps' | 'buckets'>;
 const isPending = (bucket: BucketRecord) => bucket.pendingQuotaBytes !== undefined;
 
 /** `store` must have the guards that the S3 API has. */
-type QuotaParts = { readonly context: Context; readonly jobs: Jobs; readonly store: Pick<ObjectStore, 'changeBucket'> };
+type QuotaDependencies = {
+  readonly context: Context;
+  readonly jobs: Jobs;
+  readonly store: Pick<ObjectStore, 'changeBucket'>;
+};
 
 /** Sets or removes a quota. Resolves when it is in force here, and in a standby that could take over by itself. */
 export async function changeQuota(
-  { context, jobs, store }: QuotaParts,
+  { context, jobs, store }: QuotaDependencies,
   { bucket, bytes }: { readonly bucket: string; readonly bytes?: number | undefined },
   call: CallOptions = {},
 ): Promise<void> {

@@ -40,12 +40,12 @@ function newStore() {
 
 test('a record of the date that cannot be read is reported', async () => {
   const time = new SimTime();
-  const parts = { clock: time.clock(), log: silentLog, kv: new MemoryKv({ random: seededRandom(1) }) };
-  const date = await StoreDate.open(parts);
-  await parts.kv.commit({ put: [{ key: dateKey, value: Uint8Array.of(0) }] });
-  await using runner = new JobRunner(parts);
+  const deps = { clock: time.clock(), log: silentLog, kv: new MemoryKv({ random: seededRandom(1) }) };
+  const date = await StoreDate.open(deps);
+  await deps.kv.commit({ put: [{ key: dateKey, value: Uint8Array.of(0) }] });
+  await using runner = new JobRunner(deps);
   date.start(runner);
-  await time.run(parts.clock.sleep(180_000), dayMs, 'the test');
+  await time.run(deps.clock.sleep(180_000), dayMs, 'the test');
   expect(runner.failing()).toMatchObject([{ name: 'date' }]);
 });
 

@@ -18,14 +18,14 @@ export class VolumeMark {
   failure: CopysetError | undefined;
   readonly #volume: Volume;
   readonly #file: MarkFile;
-  readonly #parts: { readonly clock: Clock; readonly log: Log };
+  readonly #deps: { readonly clock: Clock; readonly log: Log };
   #running: Promise<void> | undefined;
   #wanted: HistoryMark | undefined;
 
-  constructor(volume: Volume, file: MarkFile, parts: { readonly clock: Clock; readonly log: Log }) {
+  constructor(volume: Volume, file: MarkFile, deps: { readonly clock: Clock; readonly log: Log }) {
     this.#volume = volume;
     this.#file = file;
-    this.#parts = parts;
+    this.#deps = deps;
   }
 
   /** Reads the mark, unless that was done already. After a failure, `isRead` stays false. */
@@ -58,11 +58,11 @@ export class VolumeMark {
 
   /** Waits a limited time for the running call, so that the volume is not written after it was closed. */
   async settle(waitMs: number): Promise<void> {
-    if (this.#running !== undefined) await settlesWithin(this.#running, waitMs, this.#parts);
+    if (this.#running !== undefined) await settlesWithin(this.#running, waitMs, this.#deps);
   }
 
   #run(work: (call: CallOptions) => Promise<void>): Promise<void> {
-    this.#running ??= withVolumeTimeout(this.#parts.clock, {}, work)
+    this.#running ??= withVolumeTimeout(this.#deps.clock, {}, work)
       .then(
         () => undefined,
         (error: unknown) => this.#failureToReport(error),
@@ -81,7 +81,7 @@ export class VolumeMark {
     throwIfBug(cause);
     if (!isCopysetError(cause, 'disk.io', 'format.unknown_version', 'access.denied')) return undefined;
     try {
-      await withVolumeTimeout(this.#parts.clock, {}, (call) => this.#volume.check(call));
+      await withVolumeTimeout(this.#deps.clock, {}, (call) => this.#volume.check(call));
     } catch (error) {
       throwIfBug(error);
       return undefined;
@@ -96,7 +96,7 @@ export class VolumeMark {
       return decodeMark(bytes, markFileName);
     } catch (error) {
       if (!isCopysetError(error, 'format.damaged')) throw error;
-      this.#parts.log.warn('The mark of the catalog is damaged and will be replaced.', { volume: this.#volume.id });
+      this.#deps.log.warn('The mark of the catalog is damaged and will be replaced.', { volume: this.#volume.id });
       return undefined;
     }
   }

@@ -50,7 +50,7 @@ export type ServingStore = {
   readonly disks: () => ReadonlyMap<string, readonly string[]>;
 };
 
-type Parts = Omit<EtcdHost, 'self'> & Pick<ManagedNode, 'stack' | 'file' | 'siteKey' | 'port' | 'audit'>;
+type Dependencies = Omit<EtcdHost, 'self'> & Pick<ManagedNode, 'stack' | 'file' | 'siteKey' | 'port' | 'audit'>;
 
 /** Keeps other processes from site.json and the member until `stack` is closed. Rejects with `volume.locked`. */
 export async function lockSiteFile(stack: AsyncDisposableStack, directory: string): Promise<void> {
@@ -149,18 +149,18 @@ export class ManagedNode implements EtcdHost {
   #catalog: { readonly cluster: string; readonly opening: Promise<EtcdKv> } | undefined;
   #storeRun = new AbortController();
 
-  constructor(parts: Parts) {
-    this.stack = parts.stack;
-    this.directory = parts.directory;
-    this.log = parts.log;
-    this.audit = parts.audit;
+  constructor(deps: Dependencies) {
+    this.stack = deps.stack;
+    this.directory = deps.directory;
+    this.log = deps.log;
+    this.audit = deps.audit;
     this.runner = this.stack.use(new JobRunner({ clock: systemClock, log: this.log }));
-    this.siteKey = parts.siteKey;
-    this.program = parts.program;
-    this.tls = parts.tls;
-    this.bindHost = parts.bindHost;
-    this.port = parts.port;
-    this.#file = parts.file;
+    this.siteKey = deps.siteKey;
+    this.program = deps.program;
+    this.tls = deps.tls;
+    this.bindHost = deps.bindHost;
+    this.port = deps.port;
+    this.#file = deps.file;
     this.member = new LocalMember(this);
     this.disks = new MemberDisks(this);
     this.stack.defer(() => this.member.close());

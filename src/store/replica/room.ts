@@ -50,16 +50,16 @@ const probing = { afterFailures: 3, periodMs: 10_000 };
 /** Work that still waits asks again within this time. */
 const forgetShortageMs = 60_000;
 
-type RoomParts = { readonly registry: VolumeRegistry; readonly layouts: Layouts; readonly clock: Clock };
+type RoomDependencies = { readonly registry: VolumeRegistry; readonly layouts: Layouts; readonly clock: Clock };
 
 export class Room {
-  readonly #parts: RoomParts;
+  readonly #deps: RoomDependencies;
   readonly #volumes = new WeakMap<Volume, VolumeRoom>();
   readonly #fileSystems = new Map<string, Claimed>();
   readonly #shortages = new Map<string, Shortage & { readonly need: Need; readonly atMs: number }>();
 
-  constructor(parts: RoomParts) {
-    this.#parts = parts;
+  constructor(deps: RoomDependencies) {
+    this.#deps = deps;
   }
 
   /** The volumes for which work of this process waits. */
@@ -69,7 +69,7 @@ export class Room {
 
   /** Forgets the shortages that have ended. Call this regularly. */
   async review(call: CallOptions): Promise<void> {
-    const { registry, clock } = this.#parts;
+    const { registry, clock } = this.#deps;
     for (const [key, { volume, cause, need, atMs }] of this.#shortages) {
       const room = registry.get(volume)?.entry.state === 'active' ? await this.#look(volume, call) : undefined;
       const lasts = room !== undefined && (cause === 'rejects' ? room.failures > 0 : !fits(room, need));
@@ -107,10 +107,10 @@ export class Room {
   /** Works like `claim`, for a caller that writes with `put`. It also refuses the volumes whose puts keep failing. */
   async claimForPut(volumes: readonly VolumeId[], need: Need, call: CallOptions): Promise<Claim> {
     const claim = await this.claim(volumes, need, call);
-    const nowMs = this.#parts.clock.monotonicMs();
+    const nowMs = this.#deps.clock.monotonicMs();
     const refused = [...claim.refused];
     for (const id of volumes.filter((each) => !claim.refused.includes(each))) {
-      const volume = this.#parts.registry.volume(id);
+      const volume = this.#deps.registry.volume(id);
       const room = volume && this.#roomOf(volume);
       if (room === undefined || room.failures < probing.afterFailures) continue;
       this.#note({ volume: id, cause: 'rejects' }, need);
@@ -129,7 +129,7 @@ export class Room {
     } catch (error) {
       if (isCopysetError(error, 'disk.full', 'disk.io', 'volume.gone', 'volume.retired', 'access.denied'))
         room.failures += 1;
-      room.triedAtMs = this.#parts.clock.monotonicMs();
+      room.triedAtMs = this.#deps.clock.monotonicMs();
       throw error;
     }
   }
@@ -161,7 +161,7 @@ export class Room {
     need: Omit<Need, 'isRepair'>,
     call: CallOptions,
   ) {
-    const layout = await this.#parts.layouts.current(classId, call);
+    const layout = await this.#deps.layouts.current(classId, call);
     const copyset = copysetOf(layout, name);
     const bytes = Math.ceil(need.bytes / slotsNeeded(classId));
     return { layout, copyset, claim: await this.claim(copyset, { ...need, bytes, isRepair: false }, call) };
@@ -169,13 +169,13 @@ export class Room {
 
   /** Rejects with `disk.full` if a volume of the class has only the clients' reserve left. */
   async requireInClass(classId: number, call: CallOptions): Promise<void> {
-    const { copysets } = await this.#parts.layouts.current(classId, call);
+    const { copysets } = await this.#deps.layouts.current(classId, call);
     using claim = await this.claim([...new Set(copysets.flat())], { bytes: 0, isRepair: false }, call);
     if (claim.refused.length > 0) throw onlyReserveLeft(claim.refused);
   }
 
   #note(shortage: Shortage, need: Need): void {
-    const atMs = this.#parts.clock.monotonicMs();
+    const atMs = this.#deps.clock.monotonicMs();
     this.#shortages.set(`${shortage.volume} ${shortage.cause}`, { ...shortage, need, atMs });
   }
 
@@ -187,7 +187,7 @@ export class Room {
 
   /** Measures the volume if that is due. Resolves with undefined if it is not available. */
   async #look(id: VolumeId, { signal }: CallOptions): Promise<VolumeRoom | undefined> {
-    const { registry, clock } = this.#parts;
+    const { registry, clock } = this.#deps;
     const volume = registry.isOffline(id) ? undefined : registry.volume(id);
     if (volume === undefined) return undefined;
     const room = this.#roomOf(volume);
@@ -202,7 +202,7 @@ export class Room {
 
   /** Several callers share a measurement, so none of them may abort it. The volume monitor deals with failures. */
   async #measure(volume: Volume, room: VolumeRoom): Promise<void> {
-    const { registry, clock } = this.#parts;
+    const { registry, clock } = this.#deps;
     const before = room.measured && { claimed: room.measured.claimed, ended: room.measured.claimed.ended };
     const [answer] = await Promise.allSettled([withVolumeTimeout(clock, {}, (call) => volume.usage(call))]);
     room.measuring = undefined;

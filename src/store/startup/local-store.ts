@@ -42,7 +42,7 @@ export async function openLocalStore(
   const paths = directory.known.map(({ path }) => path);
   if (!directory.isWritten) await noteFoundVolumes(own.home, paths);
   const { clock, random, log } = own;
-  const parts: OpenCatalogOptions = {
+  const deps: OpenCatalogOptions = {
     directory,
     folder: join(own.path, 'catalog'),
     jobs,
@@ -53,8 +53,8 @@ export async function openLocalStore(
     log,
     ...call,
   };
-  await migrateUncheckedLocal(parts, options);
-  const catalog = await openCatalog(parts);
+  await migrateUncheckedLocal(deps, options);
+  const catalog = await openCatalog(deps);
   stack.defer(() => catalog.close());
   throwIfAborted(call.signal);
   const { kv } = catalog;

@@ -168,7 +168,7 @@ export class RecentChecksums {
 }
 
 /** The parts that are read for a range: header, chunks and their checksums. */
-type RangeParts = { readonly head: Uint8Array; readonly data: Uint8Array; readonly table: Uint8Array };
+type RangeBuffers = { readonly head: Uint8Array; readonly data: Uint8Array; readonly table: Uint8Array };
 
 type ExpectedRange = {
   readonly volume: Pick<BlockSource, 'id' | 'reportDamage'>;
@@ -179,7 +179,7 @@ type ExpectedRange = {
 };
 
 /** Returns the range within `data`. Throws `block.damaged` unless everything matches, or `format.unknown_version`. */
-function verifiedRange({ head, data, table }: RangeParts, expected: ExpectedRange): Uint8Array {
+function verifiedRange({ head, data, table }: RangeBuffers, expected: ExpectedRange): Uint8Array {
   const { volume, address, range, span } = expected;
   const matches = verifyHeader(head, expected).isCastagnoli ? castagnoliMatches : chunksMatch;
   if (data.byteLength !== span.data.to - span.data.from || !matches(data, table)) {

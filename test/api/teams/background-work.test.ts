@@ -120,10 +120,10 @@ test('events pass those of another team that overload the receiver', async () =>
   const url = receiver.settings.webhooks.replace('hook=', '');
   const webhooks = [{ name: 'hook', url, secret: Buffer.from(receiver.secret.replace('whsec_', ''), 'base64') }];
   const facts = { isCoordinator: () => true, isCatalogOld: () => false };
-  const parts = { kv, clock: systemClock, log: silentLog, sender: () => ({ region: 'r', accountId: '1' }) };
-  const runner = new JobRunner({ ...parts, facts });
+  const deps = { kv, clock: systemClock, log: silentLog, sender: () => ({ region: 'r', accountId: '1' }) };
+  const runner = new JobRunner({ ...deps, facts });
   await using stack = new AsyncDisposableStack();
-  stack.adopt(new Notifier({ ...parts, ...facts, runner, webhooks, maxWaiting: 100 }), (each) => each.stop());
+  stack.adopt(new Notifier({ ...deps, ...facts, runner, webhooks, maxWaiting: 100 }), (each) => each.stop());
   await expect.poll(() => receiver.lines, patiently).toEqual(['ObjectCreated:Put quiet/1']);
 });
 

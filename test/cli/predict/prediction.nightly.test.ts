@@ -66,8 +66,8 @@ function slowParts() {
 
 /** A machine that stops for seconds may spoil one try. */
 test('latencies and repair time', { retry: 2 }, async () => {
-  const { registry, commits, ...parts } = slowParts();
-  const storage = await startMemoryStorage({ volumes: disks, stragglerMs: 250, ...parts });
+  const { registry, commits, ...deps } = slowParts();
+  const storage = await startMemoryStorage({ volumes: disks, stragglerMs: 250, ...deps });
   const volumes = storage.registry.answering();
   onTestFinished(async () => void (await Promise.all(volumes.map((volume) => volume.close()))));
   await storage.store.createBucket('measured', {});

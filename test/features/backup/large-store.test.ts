@@ -218,8 +218,8 @@ test('an interrupted drill continues with the packs that it has not read', async
   const backups = await startWith(1, 600_000);
   const snapshot = await backups.backUp();
   let nowMs = 0;
-  const parts = { kv: backups.storage.kv, clock: { ...systemClock, monotonicMs: () => nowMs } };
-  const options = { share: 1, position: new JobPosition(parts, { job: 'drill', codec: drillPositionCodec }) };
+  const deps = { kv: backups.storage.kv, clock: { ...systemClock, monotonicMs: () => nowMs } };
+  const options = { share: 1, position: new JobPosition(deps, { job: 'drill', codec: drillPositionCodec }) };
   const onProgress = ({ done, total }: Progress) => {
     nowMs += 1000;
     if (done === total) throw new CopysetError('closed', 'the server is stopping');

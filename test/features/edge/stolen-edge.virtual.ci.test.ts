@@ -208,7 +208,7 @@ test('the change log does not show what was deleted before the theft', async () 
 });
 
 test('an edge that does not read its answers gets only a few of them', async () => {
-  const upstream = { parts: { context: {} }, find: async () => ({ removedAtMs: 0 }) } as unknown as Upstream;
+  const upstream = { deps: { context: {} }, find: async () => ({ removedAtMs: 0 }) } as unknown as Upstream;
   const method = serveEdges(upstream).methods.find(({ name }) => name === syncEdge.name);
   const begin = async (name: string) =>
     method?.answer({ name, number: 0 }, syncEdge.request.encode({ report }), {})[Symbol.asyncIterator]().next();

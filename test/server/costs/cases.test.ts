@@ -8,7 +8,7 @@ import { cases } from './cases.ts';
 
 test('every operation of S3, the Hub and edges has a case in the test of costs', () => {
   // No handler is called, so the tables need no working parts.
-  const { methods: edgeMethods, blocks } = serveEdges({ parts: { context: {} } } as never);
+  const { methods: edgeMethods, blocks } = serveEdges({ deps: { context: {} } } as never);
   const served = [
     ...operations.map(({ name }) => name),
     ...routes.flatMap(({ methods, path }) => methods.map((method) => `${method} ${path}`)),

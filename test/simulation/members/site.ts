@@ -8,7 +8,10 @@ import { seededRandom } from '../../../src/base/random.ts';
 import { readMemberChanges } from '../../../src/store/catalog/member-changes.ts';
 import type { Kv } from '../../../src/store/kv/kv.ts';
 import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
-import { type CoordinatorParts, MemberCoordinator } from '../../../src/store/managed-etcd/members/coordinator.ts';
+import {
+  type CoordinatorDependencies,
+  MemberCoordinator,
+} from '../../../src/store/managed-etcd/members/coordinator.ts';
 import { tendOwnMember } from '../../../src/store/managed-etcd/members/own-member.ts';
 import type { EtcdCalls } from '../../../src/store/managed-etcd/members/parts.ts';
 import { type SimClock, SimTime } from '../../support/sim-clock.ts';
@@ -60,8 +63,8 @@ export class SimulatedSite {
     const process = { machine, clock: this.#time.clock() };
     machine.isUp = true;
     this.#clocks.set(machine, process.clock);
-    const parts = this.#partsOf(process);
-    const coordinator = new MemberCoordinator(parts);
+    const deps = this.#depsOf(process);
+    const coordinator = new MemberCoordinator(deps);
     const own = {
       self: { name: machine.name, peer: machine.address, client: machine.address },
       answerAs: async () => undefined,
@@ -70,7 +73,7 @@ export class SimulatedSite {
       setAside: () => this.#act(process, 'setAside', () => this.#setAside(machine)),
     };
     void this.#repeat(process, () => coordinator.round({}));
-    void this.#repeat(process, () => tendOwnMember({ ...parts, ...own, id: machine.member?.id }, {}));
+    void this.#repeat(process, () => tendOwnMember({ ...deps, ...own, id: machine.member?.id }, {}));
   }
 
   kill(machine: Machine, restartAfterMs?: number): void {
@@ -121,7 +124,7 @@ export class SimulatedSite {
     return effect();
   }
 
-  #partsOf(process: Process): CoordinatorParts {
+  #depsOf(process: Process): CoordinatorDependencies {
     const kv: Pick<Kv, 'get' | 'commit' | 'verify'> = {
       verify: async () => {
         const damaged = this.etcd.voters.filter(({ id }) => this.etcd.damage.has(id));

@@ -18,8 +18,8 @@ const running = (sites: RolesStory, site: string) => present(sites.site(site).ru
 const write = (sites: RolesStory, site: string, key: string) => sites.write(site, key, key.padEnd(unit));
 
 function limit(sites: RolesStory, site: string, units: number | undefined): Promise<void> {
-  const parts = { ...running(sites, site), store: sites.client(site) };
-  return changeQuota(parts, { bucket, bytes: units && units * unit });
+  const deps = { ...running(sites, site), store: sites.client(site) };
+  return changeQuota(deps, { bucket, bytes: units && units * unit });
 }
 
 async function recordIn(sites: RolesStory, site: string) {

@@ -26,7 +26,7 @@ export type StoreOptions = {
   readonly hasMemoryCache?: boolean;
 };
 
-type Parts = {
+type Dependencies = {
   readonly site: MemoryStorage;
   readonly tiers: readonly CacheTier[];
   readonly served: Map<string, number>;
@@ -38,7 +38,7 @@ export class CachedStore implements AsyncDisposable {
   readonly #site: MemoryStorage;
   readonly #tiers: readonly CacheTier[];
 
-  private constructor({ site, tiers, served }: Parts) {
+  private constructor({ site, tiers, served }: Dependencies) {
     this.#site = site;
     this.#tiers = tiers;
     this.served = served;

@@ -175,8 +175,8 @@ export class TokenService {
       durationMs: seconds * 1000,
       policy,
     };
-    const parts = { credentials: { find }, clock, random: systemRandom };
-    const issued = await issueTemporaryCredentials(parts, grant, { signal }).catch(refuseLargeToken);
+    const deps = { credentials: { find }, clock, random: systemRandom };
+    const issued = await issueTemporaryCredentials(deps, grant, { signal }).catch(refuseLargeToken);
     outcome.accessKeyId = `${role.accessKeyId}/${holder}`;
     outcome.team ??= teamOf(credential.identity).team;
     await beginChange();

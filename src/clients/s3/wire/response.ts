@@ -11,7 +11,7 @@ import { CopysetError, type ErrorCode, isCopysetError, toCopysetError } from '..
 import { give } from '../../../base/memory/block-memory.ts';
 import { parseXml, type XmlNode } from './xml.ts';
 
-export type ResponseParts = {
+export type ResponseDependencies = {
   readonly response: IncomingMessage;
   /** Method and path, for error messages. */
   readonly requestName: string;
@@ -23,19 +23,19 @@ export type ResponseParts = {
 };
 
 export class S3Response {
-  readonly #parts: ResponseParts;
+  readonly #deps: ResponseDependencies;
   #isReleased = false;
 
-  constructor(parts: ResponseParts) {
-    this.#parts = parts;
+  constructor(deps: ResponseDependencies) {
+    this.#deps = deps;
   }
 
   get status(): number {
-    return this.#parts.response.statusCode ?? 0;
+    return this.#deps.response.statusCode ?? 0;
   }
 
   get headers(): IncomingHttpHeaders {
-    return this.#parts.response.headers;
+    return this.#deps.response.headers;
   }
 
   header(name: string): string | undefined {
@@ -45,7 +45,7 @@ export class S3Response {
 
   /** Streams the body. Releases the response at the end. A slow reader does not cause a timeout. */
   async *chunks(): AsyncGenerator<Uint8Array, void, undefined> {
-    const { response, requestName, stallTimeoutMs } = this.#parts;
+    const { response, requestName, stallTimeoutMs } = this.#deps;
     try {
       const pieces = response[Symbol.asyncIterator]() as AsyncIterator<Buffer>;
       for (;;) {
@@ -57,7 +57,7 @@ export class S3Response {
         yield next.value;
       }
     } catch (error) {
-      throw this.#parts.failure() ?? transportError(error, requestName);
+      throw this.#deps.failure() ?? transportError(error, requestName);
     } finally {
       this.release();
     }
@@ -72,7 +72,7 @@ export class S3Response {
       if (received > maxBytes) {
         throw new CopysetError(
           'request.too_large',
-          `${this.#parts.requestName}: the response has more than ${maxBytes} bytes`,
+          `${this.#deps.requestName}: the response has more than ${maxBytes} bytes`,
         );
       }
       pieces.push(piece);
@@ -85,7 +85,7 @@ export class S3Response {
    * `bytes`. A failed read gives `target` back.
    */
   async fill(target: Uint8Array): Promise<Uint8Array> {
-    const { response, requestName, stallTimeoutMs } = this.#parts;
+    const { response, requestName, stallTimeoutMs } = this.#deps;
     let filled = 0;
     response.socket.setTimeout(stallTimeoutMs);
     const onData = (piece: Uint8Array) => {
@@ -100,29 +100,29 @@ export class S3Response {
     } catch (error) {
       response.off('data', onData);
       give(target);
-      throw this.#parts.failure() ?? transportError(error, requestName);
+      throw this.#deps.failure() ?? transportError(error, requestName);
     } finally {
       this.release();
     }
   }
 
   async document(): Promise<XmlNode> {
-    return parseXml(await this.bytes(this.#parts.maxDocumentBytes));
+    return parseXml(await this.bytes(this.#deps.maxDocumentBytes));
   }
 
   async discard(): Promise<void> {
-    await this.bytes(this.#parts.maxDocumentBytes);
+    await this.bytes(this.#deps.maxDocumentBytes);
   }
 
   /** Releases the connection. Further calls have no effect. */
   release(): void {
     if (this.#isReleased) return;
     this.#isReleased = true;
-    const { response } = this.#parts;
+    const { response } = this.#deps;
     // the connection can only be reused when all data was read
     if (response.complete) response.resume();
     else response.destroy();
-    this.#parts.onRelease();
+    this.#deps.onRelease();
   }
 }
 

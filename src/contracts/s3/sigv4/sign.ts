@@ -109,7 +109,7 @@ function signedNames(headers: readonly HeaderPair[]): string[] {
   return [...new Set(headers.map(([name]) => name))].sort();
 }
 
-type SignatureParts = {
+type SignatureInput = {
   readonly names: readonly string[];
   readonly payloadHash: string;
   readonly date: string;
@@ -117,13 +117,13 @@ type SignatureParts = {
   readonly signer: Signer;
 };
 
-function seedOf({ method, target, headers }: SigningRequest, parts: SignatureParts): ChunkSeed {
+function seedOf({ method, target, headers }: SigningRequest, input: SignatureInput): ChunkSeed {
   const all = (name: string) => headers.filter(([each]) => each === name).map(([, value]) => value);
-  const canonical = canonicalRequest({ method, target, headers: { all } }, parts.names, parts.payloadHash);
-  const { secretAccessKey } = parts.signer;
-  const key = keys.find(secretAccessKey, parts.scope);
-  keys.keep(secretAccessKey, parts.scope, key);
-  const scope = scopeText(parts.scope);
-  const signature = key.signAsHex(stringToSign(parts.date, scope, canonical));
-  return { key, amzDate: parts.date, scope, signature };
+  const canonical = canonicalRequest({ method, target, headers: { all } }, input.names, input.payloadHash);
+  const { secretAccessKey } = input.signer;
+  const key = keys.find(secretAccessKey, input.scope);
+  keys.keep(secretAccessKey, input.scope, key);
+  const scope = scopeText(input.scope);
+  const signature = key.signAsHex(stringToSign(input.date, scope, canonical));
+  return { key, amzDate: input.date, scope, signature };
 }

@@ -15,7 +15,7 @@ import { openBlock, PackBuilder, type PackFile, type PackIndex, readIndex } from
 import type { RetiredLists } from './retired-lists.ts';
 import type { FileKey, Keys } from './seal.ts';
 
-export type PackParts = {
+export type PackDependencies = {
   readonly files: RepositoryFiles;
   readonly keys: Keys;
   readonly retired: RetiredLists;
@@ -51,13 +51,13 @@ export class Packs {
   readonly unreadable = new Map<string, number>();
   /** The files of which the repository has answered a read with an error. That may pass, so they are never given up. */
   readonly failing = new Set<string>();
-  readonly #parts: PackParts;
+  readonly #deps: PackDependencies;
   readonly #readable = new Set<string>();
   /** The listed packs that an earlier release has written. */
   readonly #former = new Set<string>();
 
-  constructor(parts: PackParts) {
-    this.#parts = parts;
+  constructor(deps: PackDependencies) {
+    this.#deps = deps;
   }
 
   /**
@@ -65,7 +65,7 @@ export class Packs {
    * verified. Resolves with true if a pack has appeared, disappeared or been retired.
    */
   async refresh({ isQuick = false, ...options }: CallOptions & { readonly isQuick?: boolean }): Promise<boolean> {
-    const { index, retired, pause } = this.#parts;
+    const { index, retired, pause } = this.#deps;
     await index.clearIfDamaged(() => pause(options), { isQuick });
     const before = `${index.packs.length} ${this.digest()}`;
     await retired.read(options);
@@ -92,7 +92,7 @@ export class Packs {
   }
 
   async *#list(options: CallOptions): AsyncGenerator<ListedPack> {
-    for await (const { name, bytes } of this.#parts.files.list('packs', options)) {
+    for await (const { name, bytes } of this.#deps.files.list('packs', options)) {
       const id = packOf(`packs/${name}`);
       if (id === undefined) continue;
       if (`packs/${name}` === formerPackFile(id)) this.#former.add(id);
@@ -113,18 +113,18 @@ export class Packs {
 
   /** Returns the sizes of all known packs by their ids. */
   sizes(): Map<string, number> {
-    return new Map([...this.#parts.index.packs.map(({ id, bytes }) => [id, bytes] as const), ...this.unreadable]);
+    return new Map([...this.#deps.index.packs.map(({ id, bytes }) => [id, bytes] as const), ...this.unreadable]);
   }
 
   /** Call this after deleting a pack. */
   forget(id: string): void {
-    this.#parts.index.forget(id);
+    this.#deps.index.forget(id);
     this.unreadable.delete(id);
   }
 
   /** Returns the packs on which a new snapshot can rely, in the order of the index. */
   usable(): Pack[] {
-    const { index, retired } = this.#parts;
+    const { index, retired } = this.#deps;
     return index.packs.filter(({ id }) => !retired.has(id));
   }
 
@@ -147,13 +147,13 @@ export class Packs {
 
   /** Whether a new snapshot can rely on the block. */
   has(name: BlockName): boolean {
-    const { index, retired } = this.#parts;
+    const { index, retired } = this.#deps;
     return index.find(name).some(({ pack }) => !retired.has(pack.id));
   }
 
   file(id: string, bytes: number): PackFile {
     const read: PackFile['read'] = (from, to, options) => this.#read(id, { from, to }, options);
-    return { key: this.#parts.keys.of(this.nameOf(id)), bytes, read };
+    return { key: this.#deps.keys.of(this.nameOf(id)), bytes, read };
   }
 
   /**
@@ -161,7 +161,7 @@ export class Packs {
    * too.
    */
   async #read(id: string, range: FileRange, options: CallOptions): Promise<Uint8Array> {
-    const { files } = this.#parts;
+    const { files } = this.#deps;
     try {
       const bytes = await files.get(this.nameOf(id), range, options);
       if (bytes !== undefined && !this.failing.has(id)) this.#readable.add(id);
@@ -177,11 +177,11 @@ export class Packs {
   }
 
   reader(options: CallOptions): BlockReader {
-    return new BlockReader(this, this.#parts.index, options);
+    return new BlockReader(this, this.#deps.index, options);
   }
 
   writer(options: CallOptions): PackWriter {
-    return new PackWriter(this.#parts, options);
+    return new PackWriter(this.#deps, options);
   }
 }
 
@@ -248,7 +248,7 @@ export class BlockReader {
 /** Collects blocks into packs. A block is durable when `flush` has resolved. */
 export class PackWriter {
   writtenBytes = 0;
-  readonly #parts: PackParts;
+  readonly #deps: PackDependencies;
   readonly #options: CallOptions;
   readonly #slots = new Semaphore('uploads of packs', uploadsAtOnce, Number.POSITIVE_INFINITY);
   readonly #uploads = new InFlight();
@@ -260,8 +260,8 @@ export class PackWriter {
   /** Resolves when the last full pack has begun its upload. */
   #waiting: Promise<unknown> | undefined;
 
-  constructor(parts: PackParts, options: CallOptions) {
-    this.#parts = parts;
+  constructor(deps: PackDependencies, options: CallOptions) {
+    this.#deps = deps;
     this.#options = options;
   }
 
@@ -276,7 +276,7 @@ export class PackWriter {
     this.#unwritten.add(name);
     const { builder } = this.#open ?? this.#begin();
     builder.add(name, block, block.byteLength > maxSmallBytes ? this.#buffers.take(block.byteLength) : undefined);
-    const isFull = builder.bytes >= this.#parts.packBytes || builder.entries.length === maxBlocksPerPack;
+    const isFull = builder.bytes >= this.#deps.packBytes || builder.entries.length === maxBlocksPerPack;
     if (isFull) await this.#upload();
     // Otherwise the other callers would go on filling packs while one of them waits.
     else if (this.#waiting !== undefined) await this.#waiting;
@@ -294,8 +294,8 @@ export class PackWriter {
   }
 
   #begin() {
-    const id = this.#parts.newId();
-    this.#open = { id, builder: new PackBuilder(this.#parts.keys.of(packFile(id))) };
+    const id = this.#deps.newId();
+    this.#open = { id, builder: new PackBuilder(this.#deps.keys.of(packFile(id))) };
     return this.#open;
   }
 
@@ -309,8 +309,8 @@ export class PackWriter {
     const upload = async () => {
       using _ = await permit;
       const { pieces, index } = builder.finish();
-      await this.#parts.files.put(packFile(id), pieces, this.#options);
-      await this.#parts.index.add(id, totalBytes(pieces), index, () => this.#parts.pause(this.#options));
+      await this.#deps.files.put(packFile(id), pieces, this.#options);
+      await this.#deps.index.add(id, totalBytes(pieces), index, () => this.#deps.pause(this.#options));
       this.writtenBytes += totalBytes(pieces);
       for (const piece of pieces) give(piece);
       for (const { name } of index.entries) this.#unwritten.delete(name);

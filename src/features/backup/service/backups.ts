@@ -15,7 +15,7 @@ import type { JobKind, JobProgress } from '../../../contracts/admin/contract.ts'
 import { type BackupJob, type StartedJob, startJob, throwWithAdvice } from './backup-job.ts';
 import { checkRepository } from './check-repository.ts';
 import { backUp, drill, pruneBackups } from './operations.ts';
-import type { BackupParts } from './parts.ts';
+import type { BackupDependencies } from './parts.ts';
 import type { Location } from './repositories.ts';
 import { restore } from './restore.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
@@ -41,7 +41,7 @@ type Kind = keyof typeof exclusions;
 /** `bucket` is the one that a restore fills, unless that is a whole store. */
 type Subject = { readonly kind: Kind; readonly bucket?: string };
 type Running = StartedJob & { readonly request: string; readonly stop: AbortController };
-type Work<Request> = (parts: BackupParts, request: Request, job: BackupJob) => Promise<void>;
+type Work<Request> = (deps: BackupDependencies, request: Request, job: BackupJob) => Promise<void>;
 
 /** A scheduled job does not wait for another one. The schedule tries again later. */
 type FollowOptions = CallOptions & { readonly isScheduled?: boolean };
@@ -52,21 +52,21 @@ const waitForOtherJobMs = 500;
 
 export class Backups {
   readonly service: BackupService;
-  readonly #parts: BackupParts;
+  readonly #deps: BackupDependencies;
   readonly #running = new Map<string, Running>();
   readonly #stopping = new AbortController();
   readonly #background: JobRunner;
   #hasTriedBackup = false;
 
-  constructor(parts: BackupParts, runner: JobRunner) {
-    const { settings, jobs } = parts;
-    const { kv } = parts.context;
-    this.#parts = parts;
+  constructor(deps: BackupDependencies, runner: JobRunner) {
+    const { settings, jobs } = deps;
+    const { kv } = deps.context;
+    this.#deps = deps;
     this.service = {
       createBackup: ({ newRepository = false, ...given }, options) =>
         this.#follow({ kind: 'backup' }, backUp, { ...this.#locate(given), newRepository }, options),
       listBackups: async (given, options = {}) =>
-        parts.repositories.read(this.#locate(given), (repository) => listSnapshots(repository, { ...options, kv })),
+        deps.repositories.read(this.#locate(given), (repository) => listSnapshots(repository, { ...options, kv })),
       verifyBackup: ({ percent = 100, ...choice }, options) =>
         this.#follow({ kind: 'drill' }, drill, { ...this.#locate({}), ...choice, percent }, options),
       pruneBackups: ({ dryRun = false, force = false, ...given }, options: FollowOptions = {}) => {
@@ -100,7 +100,7 @@ export class Backups {
   }
 
   report(options: CallOptions): Promise<BackupReport> {
-    return reportBackups(this.#parts, options);
+    return reportBackups(this.#deps, options);
   }
 
   /** Ends the schedule and the running jobs. */
@@ -108,13 +108,13 @@ export class Backups {
     await this.#background.stop();
     this.#stopping.abort(new CopysetError('closed', 'the server is stopping'));
     for (const { stop } of this.#running.values()) stop.abort(this.#stopping.signal.reason);
-    await Promise.allSettled([...this.#running.values()].map(({ id }) => this.#parts.jobs.finished(id)));
-    await this.#parts.repositories.close();
+    await Promise.allSettled([...this.#running.values()].map(({ id }) => this.#deps.jobs.finished(id)));
+    await this.#deps.repositories.close();
   }
 
   /** `status` shows only the message of a failing job, so that must have the advice. */
   async #checkRepository(call: CallOptions): Promise<void> {
-    const { repositories, context } = this.#parts;
+    const { repositories, context } = this.#deps;
     await repositories
       .read(this.#locate({}), (repository) => checkRepository(repository, context.kv, call))
       .catch(throwWithAdvice);
@@ -128,7 +128,7 @@ export class Backups {
       for await (const progress of running.follow(options)) last = progress;
       return { wasRunning: last?.state !== 'done' };
     }
-    const other = (await this.#parts.jobsElsewhere(options)).find((job) => keyOf(job) === keyOf(subject));
+    const other = (await this.#deps.jobsElsewhere(options)).find((job) => keyOf(job) === keyOf(subject));
     if (other === undefined) return { wasRunning: false };
     throw new CopysetError('precondition_failed', `the restore goes on, because it runs on node ${other.node}`, {
       details: { hint: 'repeat the command on that node, and press Ctrl-C there' },
@@ -139,12 +139,12 @@ export class Backups {
    * Under another URL, the store has noted no snapshots, so a server that hides them could make it delete their data.
    */
   #requireKeyForOtherUrl({ url, secret }: BackupLocation): void {
-    if (url === undefined || url === this.#parts.settings.backupUrl || secret !== undefined) return;
+    if (url === undefined || url === this.#deps.settings.backupUrl || secret !== undefined) return;
     throw new CopysetError('request.invalid', 'to prune elsewhere than at backup-url, give --backup-key-file');
   }
 
   #locate(given: BackupLocation): Location {
-    const { backupUrl, backupSecret } = this.#parts.settings;
+    const { backupUrl, backupSecret } = this.#deps.settings;
     const { url = backupUrl, secret = backupSecret } = given;
     if (url !== undefined && secret !== undefined) return { url, secret };
     const problem = url === undefined ? 'this store has no backup-url; name a URL' : 'the key is missing';
@@ -161,7 +161,7 @@ export class Backups {
     given: Request,
     { isScheduled = false, ...options }: FollowOptions = {},
   ): AsyncGenerator<BackupProgress> {
-    const { jobs, jobsElsewhere, clock } = this.#parts;
+    const { jobs, jobsElsewhere, clock } = this.#deps;
     const request = JSON.stringify(given);
     const { kind } = subject;
     const key = keyOf(subject);
@@ -177,23 +177,23 @@ export class Backups {
     }
     const stop = new AbortController();
     const started = startJob(jobs, { ...subject, unit: kind === 'prune' ? 'packs' : 'bytes' }, (job) =>
-      work(this.#parts, given, { ...job, signal: stop.signal }).finally(() => this.#running.delete(key)),
+      work(this.#deps, given, { ...job, signal: stop.signal }).finally(() => this.#running.delete(key)),
     );
     this.#running.set(key, { ...started, request, stop });
     yield* started.follow(options);
   }
 
   async #runWhatIsDue(options: FollowOptions): Promise<void> {
-    const parts = this.#parts;
-    const { settings, context } = parts;
+    const deps = this.#deps;
+    const { settings, context } = deps;
     const [backup, lastDrill] = [await this.#readRun('backup', options), await this.#readRun('drill', options)];
-    if (backup === undefined || lastDrill === undefined || !parts.isCoordinator()) return;
+    if (backup === undefined || lastDrill === undefined || !deps.isCoordinator()) return;
     const nowMs = context.stamps.nowMs();
     const isDrillDue = (drillDueMs(settings.drillSchedule, lastDrill, backup) ?? Infinity) <= nowMs;
     const needsBackup = isBackupDue(settings.backupSchedule, backup, nowMs);
     if (!isDrillDue && !needsBackup) return;
     // An incomplete state must not become the newest snapshot by itself.
-    if ((await readUnfinishedRestore(parts.context.kv, options)) !== undefined) return;
+    if ((await readUnfinishedRestore(deps.context.kv, options)) !== undefined) return;
     // A drill goes first, because a backup that takes longer than its period would otherwise leave no time for it.
     // After a start it does not, or restarts that keep interrupting a long drill would prevent all backups.
     if (isDrillDue && (this.#hasTriedBackup || !needsBackup)) {
@@ -202,7 +202,7 @@ export class Backups {
     }
     const { result, errorCode } = (await this.#logged(this.service.createBackup({}, options))) ?? {};
     this.#hasTriedBackup = true;
-    const isDue = result !== undefined && isPruningDue(await readRun(parts, 'prune', options), context.stamps.nowMs());
+    const isDue = result !== undefined && isPruningDue(await readRun(deps, 'prune', options), context.stamps.nowMs());
     // After any other failure, the packs of the failed backup are kept for the next attempt.
     if (isDue || errorCode === 'disk.full') await this.#logged(this.service.pruneBackups({}, options));
   }
@@ -213,16 +213,16 @@ export class Backups {
    * change.
    */
   async #readRun(kind: 'backup' | 'drill', options: CallOptions) {
-    const run = await readRun(this.#parts, kind, options);
-    const { context, isCoordinator } = this.#parts;
+    const run = await readRun(this.#deps, kind, options);
+    const { context, isCoordinator } = this.#deps;
     if (run !== undefined && (!isCoordinator() || withoutFutureDates(run, context.stamps.nowMs()) === run)) return run;
-    await changeRun(this.#parts, { kind, ...this.#locate({}), change: (same) => same }, options);
+    await changeRun(this.#deps, { kind, ...this.#locate({}), change: (same) => same }, options);
     return undefined;
   }
 
   /** Waits for the job, and resolves with its last report. */
   async #logged(job: AsyncIterable<BackupProgress>): Promise<BackupProgress | undefined> {
-    const { log } = this.#parts;
+    const { log } = this.#deps;
     for await (const report of job) {
       const { kind, state, error, result } = report;
       if (state === 'running') continue;

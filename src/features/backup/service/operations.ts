@@ -16,24 +16,24 @@ import { drillPositionCodec, noteDamage } from '../verify.ts';
 import type { Source } from '../write-access.ts';
 import { type BackupJob, messageOf, progressOf, reportDamage } from './backup-job.ts';
 import { checkRepository } from './check-repository.ts';
-import { type BackupParts, retentionOf } from './parts.ts';
+import { type BackupDependencies, retentionOf } from './parts.ts';
 import type { Location } from './repositories.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
 import { changeRun, describePartial, readRun } from './runs.ts';
 import { type Checked, checkSnapshot, chooseSnapshot, examplesOf, failIfUnrestorable, statusOf } from './snapshots.ts';
 
-async function sourceOf(parts: BackupParts, job: BackupJob): Promise<Source> {
-  const { context, storeId, isSpaceShort, dataKey = new Uint8Array() } = parts;
+async function sourceOf(deps: BackupDependencies, job: BackupJob): Promise<Source> {
+  const { context, storeId, isSpaceShort, dataKey = new Uint8Array() } = deps;
   const { hashAlgorithm } = (await readStore(context.kv, job)).record;
   const tokenBase = (await readHighestToken(context.kv, job)) || undefined;
-  const { key, accountId } = parts.account.current;
+  const { key, accountId } = deps.account.current;
   const keys = { rootKeyId: key.accessKeyId, rootSecret: key.secretAccessKey, dataKey };
-  const machines = await parts.machines(job);
+  const machines = await deps.machines(job);
   return { ...context, storeId, machines, isSpaceShort, account: { accountId, ...keys, hashAlgorithm, tokenBase } };
 }
 
 /** The backups may have the only copies of what an old catalog has forgotten. */
-function requireCurrentCatalog({ isCatalogOld }: BackupParts): void {
+function requireCurrentCatalog({ isCatalogOld }: BackupDependencies): void {
   if (!isCatalogOld()) return;
   const hint = 'start the store on the current catalog, or run `copyset catalog accept-old`';
   const problem = 'the backups are left as they are while the catalog is older than the volumes';
@@ -61,23 +61,23 @@ function newestOf(series: readonly SeriesSummary[]): readonly SeriesSummary[] {
 type Creation = Location & { readonly newRepository: boolean };
 
 /** The job fails if the store cannot read some objects, but the snapshot has all others and counts as good. */
-export async function backUp(parts: BackupParts, request: Creation, job: BackupJob) {
-  if ((await readUnfinishedRestore(parts.context.kv, job)) !== undefined)
+export async function backUp(deps: BackupDependencies, request: Creation, job: BackupJob) {
+  if ((await readUnfinishedRestore(deps.context.kv, job)) !== undefined)
     throw new CopysetError('precondition_failed', 'this store is not fully restored; finish `copyset backup restore`');
-  requireCurrentCatalog(parts);
-  const run = new Run(parts, { kind: 'backup', url: request.url }, job);
+  requireCurrentCatalog(deps);
+  const run = new Run(deps, { kind: 'backup', url: request.url }, job);
   const options = {
     scope: 'store',
     acceptsNewRepository: request.newRepository,
-    keep: retentionOf(parts.settings),
-    excludedBuckets: parts.settings.backupExclude,
+    keep: retentionOf(deps.settings),
+    excludedBuckets: deps.settings.backupExclude,
     ...progressOf(job),
   } as const;
   const create = async () =>
-    createSnapshot(await parts.repositories.forWriting(request), await sourceOf(parts, job), options);
+    createSnapshot(await deps.repositories.forWriting(request), await sourceOf(deps, job), options);
   const { snapshot, earlier, otherSeries, unreadable } = await create().catch((error) => run.fail(error));
   const examples = examplesOf(unreadable, snapshot.unreadable);
-  const neededKeys = keysOf([...earlier, snapshot], (await readRun(parts, 'backup', job))?.neededKeys);
+  const neededKeys = keysOf([...earlier, snapshot], (await readRun(deps, 'backup', job))?.neededKeys);
   const { partialBuckets } = snapshot;
   await run.succeed({
     unreadable: snapshot.unreadable,
@@ -98,15 +98,15 @@ export async function backUp(parts: BackupParts, request: Creation, job: BackupJ
 
 type Pruning = Location & { readonly dryRun: boolean; readonly force: boolean; readonly isScheduled: boolean };
 
-export async function pruneBackups(parts: BackupParts, request: Pruning, job: BackupJob): Promise<void> {
+export async function pruneBackups(deps: BackupDependencies, request: Pruning, job: BackupJob): Promise<void> {
   const { url, secret, dryRun, force, isScheduled } = request;
-  const { settings, context } = parts;
-  if (!dryRun) requireCurrentCatalog(parts);
+  const { settings, context } = deps;
+  if (!dryRun) requireCurrentCatalog(deps);
   const [keep, nowMs] = [retentionOf(settings), context.stamps.passedMs()];
   const keyFile = secret === settings.backupSecret ? settings.backupKeyFile : undefined;
   const options = { keep, nowMs, dryRun, force, isScheduled, keyFile, ...progressOf(job) };
-  const run = dryRun ? undefined : new Run(parts, { kind: 'prune', url }, job);
-  const work = async () => prune(await parts.repositories.forWriting(request), await sourceOf(parts, job), options);
+  const run = dryRun ? undefined : new Run(deps, { kind: 'prune', url }, job);
+  const work = async () => prune(await deps.repositories.forWriting(request), await sourceOf(deps, job), options);
   const { removed, freedBytes, neededKeys, otherSeries } = await work()
     .catch(adviseOnPruning)
     .catch((error) => run?.fail(error) ?? Promise.reject(error));
@@ -115,8 +115,8 @@ export async function pruneBackups(parts: BackupParts, request: Pruning, job: Ba
     ...(neededKeys && { neededKeys }),
     otherSeries: newestOf(otherSeries),
   });
-  if (!dryRun && (await readRun(parts, 'backup', job))?.url === url)
-    await changeRun(parts, { kind: 'backup', url, change }, job);
+  if (!dryRun && (await readRun(deps, 'backup', job))?.url === url)
+    await changeRun(deps, { kind: 'backup', url, change }, job);
   await run?.succeed({});
   const summary = `${dryRun ? 'Would remove' : 'Removed'} ${counted(removed.length, 'snapshot')}.`;
   job.report({ summary, removed: removed.map(statusOf), freedBytes });
@@ -134,14 +134,14 @@ function adviseOnPruning(cause: unknown): never {
 type Drill = Location & SnapshotChoice & { readonly percent: number };
 
 /** Only a check of the store's newest snapshot is recorded. */
-export async function drill(parts: BackupParts, request: Drill, job: BackupJob): Promise<void> {
-  const run = new Run(parts, { kind: 'drill', url: request.url }, job);
-  const round = (await readRun(parts, 'drill', job))?.goodRuns ?? 0;
+export async function drill(deps: BackupDependencies, request: Drill, job: BackupJob): Promise<void> {
+  const run = new Run(deps, { kind: 'drill', url: request.url }, job);
+  const round = (await readRun(deps, 'drill', job))?.goodRuns ?? 0;
   let isRecorded = (request.snapshot ?? request.atMs ?? request.series) === undefined;
   let found: Checked | undefined;
   try {
-    const repository = await parts.repositories.forWriting(request);
-    const { kv } = parts.context;
+    const repository = await deps.repositories.forWriting(request);
+    const { kv } = deps.context;
     // A drill must not pass with an older snapshot, or with another store's, in place of the last one of this store.
     const last = isRecorded ? await checkRepository(repository, kv, job) : undefined;
     const chosen = await chooseSnapshot(repository, last ? { snapshot: last } : request, { signal: job.signal, kv });
@@ -151,15 +151,15 @@ export async function drill(parts: BackupParts, request: Drill, job: BackupJob):
       // A check of everything promises that it has read all packs of this very snapshot.
       const isSample = isRecorded && request.percent < 100;
       const position = isSample
-        ? new JobPosition(parts.context, { job: 'drill', codec: drillPositionCodec })
+        ? new JobPosition(deps.context, { job: 'drill', codec: drillPositionCodec })
         : undefined;
-      const check = { ...chosen, percent: request.percent, round, position, keys: parts.context.keys ?? {} };
+      const check = { ...chosen, percent: request.percent, round, position, keys: deps.context.keys ?? {} };
       found = await checkSnapshot(repository, check, job);
       failIfUnrestorable(found);
     } catch (error) {
       // The next backup then stores again what is damaged. A store that has made no backups there writes nothing.
       if (isCopysetError(error, 'format.damaged') && record !== undefined)
-        await noteDamage(repository, await sourceOf(parts, job), found?.damagedFiles ?? [], job);
+        await noteDamage(repository, await sourceOf(deps, job), found?.damagedFiles ?? [], job);
       throw error;
     }
   } catch (error) {
@@ -177,15 +177,19 @@ class Run {
   readonly #started: Pick<BackupRun, 'goodAtMs' | 'goodEarlierMs'>;
   readonly #signal: AbortSignal;
 
-  constructor(parts: BackupParts, subject: { readonly kind: RunKind; readonly url: string }, { signal }: BackupJob) {
-    const { stamps } = parts.context;
+  constructor(
+    deps: BackupDependencies,
+    subject: { readonly kind: RunKind; readonly url: string },
+    { signal }: BackupJob,
+  ) {
+    const { stamps } = deps.context;
     this.#started = { goodAtMs: stamps.nowMs(), goodEarlierMs: stamps.passedMs() };
     this.#signal = signal;
-    const beganMs = parts.clock.monotonicMs();
+    const beganMs = deps.clock.monotonicMs();
     this.#record = (outcome) => {
-      const tookMs = Math.floor(parts.clock.monotonicMs() - beganMs);
+      const tookMs = Math.floor(deps.clock.monotonicMs() - beganMs);
       const ended = { endedAtMs: stamps.nowMs(), tookMs, unreadable: 0, examples: undefined };
-      return changeRun(parts, { ...subject, change: (run) => ({ ...run, ...ended, ...outcome(run) }) }, { signal });
+      return changeRun(deps, { ...subject, change: (run) => ({ ...run, ...ended, ...outcome(run) }) }, { signal });
     };
   }
 

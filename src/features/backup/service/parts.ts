@@ -31,7 +31,7 @@ export function retentionOf(settings: BackupSettings): Retention {
   return { allForMs: settings.backupKeepAllMs, daily: settings.backupKeepDaily, weekly: settings.backupKeepWeekly };
 }
 
-export type BackupParts = {
+export type BackupDependencies = {
   readonly settings: BackupSettings;
   readonly context: ObjectContext;
   readonly addBucket?: AddBucket | undefined;

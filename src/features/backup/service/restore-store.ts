@@ -29,7 +29,7 @@ import { readRecords } from '../records.ts';
 import type { Repository } from '../repository.ts';
 import { type Snapshot, shortId } from '../snapshot.ts';
 import type { BackupJob } from './backup-job.ts';
-import type { BackupParts } from './parts.ts';
+import type { BackupDependencies } from './parts.ts';
 
 type Source = { readonly repository: Repository; readonly snapshot: Snapshot };
 
@@ -46,7 +46,7 @@ export async function hasData(kv: Kv, options: CallOptions): Promise<boolean> {
 
 /** Rejects with `precondition_failed` if this store should not become a copy of the snapshot. */
 export async function checkDestination(
-  { context: { kv }, storeId }: BackupParts,
+  { context: { kv }, storeId }: BackupDependencies,
   snapshot: Snapshot,
   options: CallOptions,
 ): Promise<void> {
@@ -64,10 +64,10 @@ export async function checkDestination(
 }
 
 /** Step 1. */
-export async function beginRestore(parts: BackupParts, source: Source, options: CallOptions): Promise<void> {
-  const { kv } = parts.context;
+export async function beginRestore(deps: BackupDependencies, source: Source, options: CallOptions): Promise<void> {
+  const { kv } = deps.context;
   const { repository, snapshot } = source;
-  await raiseTokens(kv, { jump: 'backup', wallMs: parts.clock.wallMs(), saved: snapshot.account?.tokenBase }, options);
+  await raiseTokens(kv, { jump: 'backup', wallMs: deps.clock.wallMs(), saved: snapshot.account?.tokenBase }, options);
   const attempt = async () => {
     const store = await readStore(kv, options);
     const accountId = snapshot.account?.accountId ?? store.record.accountId;
@@ -78,32 +78,32 @@ export async function beginRestore(parts: BackupParts, source: Source, options: 
     return { commit: { expect: [unchanged(store)], put }, value: undefined };
   };
   await transact(kv, attempt, options);
-  await followAccountId(parts, options);
+  await followAccountId(deps, options);
 }
 
 /**
  * Makes this process use the account id in the catalog. Other nodes call this when they learn of a new bucket or key.
  */
-export async function followAccountId({ context, account }: BackupParts, options: CallOptions): Promise<void> {
+export async function followAccountId({ context, account }: BackupDependencies, options: CallOptions): Promise<void> {
   const accountId = accountIdOfStore((await readStore(context.kv, options)).record);
   if (accountId !== account.current.accountId) account.switchTo({ ...account.current, accountId });
 }
 
 /** Steps 3 and 4. Resolves with the number of access keys whose secrets the backup cannot decrypt. */
-export async function finishRestore(parts: BackupParts, source: Source, job: BackupJob): Promise<number> {
-  const lostKeys = await restoreAccessKeys(parts, source, job);
-  await restoreRootKey(parts, source.snapshot, job);
+export async function finishRestore(deps: BackupDependencies, source: Source, job: BackupJob): Promise<number> {
+  const lostKeys = await restoreAccessKeys(deps, source, job);
+  await restoreRootKey(deps, source.snapshot, job);
   const finished = { url: source.repository.files.url, snapshot: source.snapshot.id, isFinished: true };
-  await parts.context.kv.commit({ put: [{ key: storeRestoreKey, value: storeRestoreCodec.encode(finished) }] }, job);
+  await deps.context.kv.commit({ put: [{ key: storeRestoreKey, value: storeRestoreCodec.encode(finished) }] }, job);
   return lostKeys;
 }
 
 /** A key that the store has already is left as it is. */
-async function restoreAccessKeys(parts: BackupParts, { repository, snapshot }: Source, job: BackupJob) {
-  const { kv, random } = parts.context;
+async function restoreAccessKeys(deps: BackupDependencies, { repository, snapshot }: Source, job: BackupJob) {
+  const { kv, random } = deps.context;
   const { dataKey, rootSecret = '' } = snapshot.account ?? {};
   const theirs = new SecretBox({ dataKey: dataKey?.byteLength ? dataKey : undefined, rootSecret });
-  const ours = new SecretBox({ dataKey: parts.dataKey, rootSecret: parts.account.current.key.secretAccessKey });
+  const ours = new SecretBox({ dataKey: deps.dataKey, rootSecret: deps.account.current.key.secretAccessKey });
   const commits = [];
   let lostKeys = 0;
   for await (const { key, value } of readRecords(repository, snapshot, ['accessKey'], job)) {
@@ -129,8 +129,8 @@ async function restoreAccessKeys(parts: BackupParts, { repository, snapshot }: S
 }
 
 /** The data key is first encrypted with both root keys, so that a start with either one works after a crash. */
-async function restoreRootKey(parts: BackupParts, { account: original }: Snapshot, options: CallOptions) {
-  const { context, account, dataKey, saveRootKey } = parts;
+async function restoreRootKey(deps: BackupDependencies, { account: original }: Snapshot, options: CallOptions) {
+  const { context, account, dataKey, saveRootKey } = deps;
   if (original === undefined || saveRootKey === undefined) return;
   const { rootKeyId: accessKeyId, rootSecret } = original;
   const runningSecret = account.current.key.secretAccessKey;

@@ -13,32 +13,32 @@ import { type RestoreReport, restoreObjects } from '../restore-objects.ts';
 import { presentSnapshots, viewOfStore } from '../series.ts';
 import { describeSnapshot, type Snapshot, shortId } from '../snapshot.ts';
 import { type BackupJob, progressOf, reportDamage } from './backup-job.ts';
-import type { BackupParts } from './parts.ts';
+import type { BackupDependencies } from './parts.ts';
 import type { Location } from './repositories.ts';
 import { beginRestore, checkDestination, finishRestore, readUnfinishedRestore } from './restore-store.ts';
 import { readRun } from './runs.ts';
 import { chooseSnapshot, examplesOf, statusOf } from './snapshots.ts';
 
 /** The job fails at its end if anything was left out. */
-export function restore(parts: BackupParts, request: RestoreRequest & Location, job: BackupJob): Promise<void> {
+export function restore(deps: BackupDependencies, request: RestoreRequest & Location, job: BackupJob): Promise<void> {
   const { bucket, prefix, into, atMs, series } = request;
-  return parts.repositories.read(request, async (repository) => {
-    if (bucket !== undefined && (into ?? bucket) === bucket) await requireNoRebuild(parts.context.kv, job);
-    const id = request.snapshot ?? (atMs === undefined ? await findBegun(parts.context.kv, request, job) : undefined);
+  return deps.repositories.read(request, async (repository) => {
+    if (bucket !== undefined && (into ?? bucket) === bucket) await requireNoRebuild(deps.context.kv, job);
+    const id = request.snapshot ?? (atMs === undefined ? await findBegun(deps.context.kv, request, job) : undefined);
     const isWholeStore = bucket === undefined;
-    const view = { signal: job.signal, kv: isWholeStore ? undefined : parts.context.kv };
+    const view = { signal: job.signal, kv: isWholeStore ? undefined : deps.context.kv };
     const { snapshot, isNewest, damaged } = await chooseSnapshot(repository, { snapshot: id, atMs, series }, view);
-    if (id === undefined && isNewest) await requireLastSnapshot(parts, repository, snapshot, job);
+    if (id === undefined && isNewest) await requireLastSnapshot(deps, repository, snapshot, job);
     if (isWholeStore) {
-      await checkDestination(parts, snapshot, job);
-      await beginRestore(parts, { repository, snapshot }, job);
+      await checkDestination(deps, snapshot, job);
+      await beginRestore(deps, { repository, snapshot }, job);
     }
-    const options = { bucket, prefix, into, addBucket: parts.addBucket, ...progressOf(job) };
-    const report = await restoreObjects(repository, snapshot, parts.context, options).catch((error: unknown) =>
+    const options = { bucket, prefix, into, addBucket: deps.addBucket, ...progressOf(job) };
+    const report = await restoreObjects(repository, snapshot, deps.context, options).catch((error: unknown) =>
       mentionOtherSeries(repository, snapshot, error, job),
     );
     reportDamage(job, [...report.damage, ...report.heldBack]);
-    const lostKeys = isWholeStore ? await finishRestore(parts, { repository, snapshot }, job) : 0;
+    const lostKeys = isWholeStore ? await finishRestore(deps, { repository, snapshot }, job) : 0;
     const present = report.unchanged === 0 ? '' : ` The store already had ${counted(report.unchanged, 'other')}.`;
     const summary = `Restored ${counted(report.restored, 'version')} from ${describeSnapshot(snapshot)}.${present}`;
     job.report({
@@ -65,11 +65,16 @@ async function requireNoRebuild(kv: Kv, options: CallOptions): Promise<void> {
 }
 
 /** A directory that the nodes do not share has only some snapshots, and its newest one can be weeks old. */
-async function requireLastSnapshot(parts: BackupParts, repository: Repository, newest: Snapshot, options: CallOptions) {
+async function requireLastSnapshot(
+  deps: BackupDependencies,
+  repository: Repository,
+  newest: Snapshot,
+  options: CallOptions,
+) {
   const { url } = repository.files;
   // The last snapshot that an old catalog knows may have been pruned in favor of newer ones.
-  if (newest.atMs >= ((await readRun(parts, 'backup', options))?.goodAtMs ?? 0)) return;
-  const view = await viewOfStore(repository, parts.context.kv, options);
+  if (newest.atMs >= ((await readRun(deps, 'backup', options))?.goodAtMs ?? 0)) return;
+  const view = await viewOfStore(repository, deps.context.kv, options);
   const { snapshot: last, series = newest.series } = view.record;
   if (last === undefined || series !== newest.series || presentSnapshots(view).has(last)) return;
   const problem = `${url} lacks snapshot ${shortId(last)}, the last one of this store`;

@@ -24,14 +24,14 @@ import { continuationOf, removalOf } from '../restore-bucket.ts';
 import { spanOf } from '../retention.ts';
 import { isActive } from '../series.ts';
 import { printTime, shortId } from '../snapshot.ts';
-import { type BackupParts, retentionOf } from './parts.ts';
+import { type BackupDependencies, retentionOf } from './parts.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
 import { backupDueMs, drillDueMs, isOverdue, withoutFutureDates } from './schedule.ts';
 
-type Parts = Pick<BackupParts, 'context' | 'settings'>;
+type Dependencies = Pick<BackupDependencies, 'context' | 'settings'>;
 
 /** Returns undefined if there is no record, or if it is about other backups than the configured ones. */
-export async function readRun({ context, settings }: Parts, kind: RunKind, options: CallOptions) {
+export async function readRun({ context, settings }: Dependencies, kind: RunKind, options: CallOptions) {
   const run = (await readRecord(context.kv, backupRunCodec, backupRunKey(kind), options))?.record;
   return run?.url === (settings.backupUrl ?? run?.url) ? run : undefined;
 }
@@ -46,9 +46,13 @@ type RunChange = {
  * Creates or changes a record, and removes its dates in the future. Backups that are made by hand at another URL than
  * the configured one are ignored.
  */
-export async function changeRun(parts: Parts, { kind, url, change }: RunChange, options: CallOptions): Promise<void> {
-  const { kv, stamps } = parts.context;
-  if (url !== (parts.settings.backupUrl ?? url)) return;
+export async function changeRun(
+  deps: Dependencies,
+  { kind, url, change }: RunChange,
+  options: CallOptions,
+): Promise<void> {
+  const { kv, stamps } = deps.context;
+  if (url !== (deps.settings.backupUrl ?? url)) return;
   const key = backupRunKey(kind);
   const attempt = async () => {
     const stored = await readRecord(kv, backupRunCodec, key, options);
@@ -63,18 +67,18 @@ export async function changeRun(parts: Parts, { kind, url, change }: RunChange, 
 export type BackupReport = { readonly backups: BackupStatus | undefined; readonly issues: readonly Issue[] };
 
 /** A store without `backup-url` shows the age of the last backup that was made by hand, but reports no problems. */
-export async function reportBackups(parts: Parts, options: CallOptions): Promise<BackupReport> {
+export async function reportBackups(deps: Dependencies, options: CallOptions): Promise<BackupReport> {
   const [backup, drill, pruning, restore] = await Promise.all([
-    readRun(parts, 'backup', options),
-    readRun(parts, 'drill', options),
-    readRun(parts, 'prune', options),
-    readUnfinishedRestore(parts.context.kv, options),
+    readRun(deps, 'backup', options),
+    readRun(deps, 'drill', options),
+    readRun(deps, 'prune', options),
+    readUnfinishedRestore(deps.context.kv, options),
   ]);
-  const { backupUrl, backupSchedule, drillSchedule } = parts.settings;
+  const { backupUrl, backupSchedule, drillSchedule } = deps.settings;
   const url = backupUrl ?? backup?.url;
-  const issues = restore === undefined ? await unfinishedBuckets(parts, options) : [unfinishedRestore(restore.url)];
+  const issues = restore === undefined ? await unfinishedBuckets(deps, options) : [unfinishedRestore(restore.url)];
   if (url === undefined) return { backups: undefined, issues };
-  const nowMs = parts.context.stamps.nowMs();
+  const nowMs = deps.context.stamps.nowMs();
   const empty: BackupRun = { url, sinceMs: nowMs };
   const lastBackup = withoutFutureDates(backup ?? empty, nowMs);
   const lastDrill = withoutFutureDates(drill?.url === url ? drill : empty, nowMs);
@@ -89,20 +93,23 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
     url,
     nowMs,
     neededKeys,
-    missingKeys: await findMissingKeys(parts, neededKeys),
+    missingKeys: await findMissingKeys(deps, neededKeys),
     pruneError: pruning?.error,
-    ...(parts.settings.backupExclude.length > 0 && { excludedBuckets: parts.settings.backupExclude }),
+    ...(deps.settings.backupExclude.length > 0 && { excludedBuckets: deps.settings.backupExclude }),
     backup: statusOf(lastBackup, backupSchedule, backupDueMs(backupSchedule, lastBackup)),
     drill: statusOf(lastDrill, drillSchedule, drillDueMs(drillSchedule, lastDrill, lastBackup)),
   };
   if (backupUrl !== undefined) issues.push(...problemsOf(backups, lastBackup, lastDrill));
   if (backupUrl !== undefined && backups.missingKeys.length > 0) issues.push(missingKeysIssue(backups.missingKeys));
   if (backupUrl !== undefined && pruning?.error !== undefined) issues.push(pruningIssue(pruning));
-  if (backupUrl !== undefined) issues.push(...seriesIssues(parts, lastBackup));
+  if (backupUrl !== undefined) issues.push(...seriesIssues(deps, lastBackup));
   return { backups, issues };
 }
 
-function seriesIssues({ settings, context }: Parts, { url, otherSeries = [], goodEarlierMs = 0 }: BackupRun): Issue[] {
+function seriesIssues(
+  { settings, context }: Dependencies,
+  { url, otherSeries = [], goodEarlierMs = 0 }: BackupRun,
+): Issue[] {
   const nowMs = context.stamps.passedMs();
   const active = otherSeries.findLast((each) => isActive(each, nowMs));
   // The list is as old as the last backup, and the other store may have gone on since.
@@ -129,7 +136,7 @@ function seriesIssues({ settings, context }: Parts, { url, otherSeries = [], goo
 }
 
 /** The key service is not asked, because `status` must be cheap. Drills try its keys. */
-async function findMissingKeys({ context }: Parts, needed: readonly string[] = []): Promise<string[]> {
+async function findMissingKeys({ context }: Dependencies, needed: readonly string[] = []): Promise<string[]> {
   const masterKeys = needed.filter(isMasterKey);
   const file = masterKeys.length === 0 ? undefined : await context.keys?.ring?.reread().catch(throwIfBug);
   return masterKeys.filter((key) => !file?.keys.some(({ id }) => id === key));
@@ -168,7 +175,7 @@ function unfinishedRestore(url: string): Issue {
   return issue('backup.restore_unfinished', {}, message);
 }
 
-async function unfinishedBuckets({ context }: Parts, options: CallOptions): Promise<Issue[]> {
+async function unfinishedBuckets({ context }: Dependencies, options: CallOptions): Promise<Issue[]> {
   return (await context.buckets.where(isBeingRestored, options)).flatMap(({ name, restore }) => {
     if (restore === undefined) return [];
     const command = continuationOf(name, restore);

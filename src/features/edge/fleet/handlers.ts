@@ -11,12 +11,12 @@ import type { BlockCache } from '../block-cache.ts';
 import { loadCall, maxTeamLength, readCall } from './messages.ts';
 import type { SharedCache } from './shared-cache.ts';
 
-type Parts = {
+type Dependencies = {
   readonly cache: Pick<BlockCache, 'sizeOf' | 'touch' | 'readForMember'>;
   readonly shared: SharedCache | undefined;
 };
 
-export function memberHandlers({ cache, shared }: Parts): RpcHandlers {
+export function memberHandlers({ cache, shared }: Dependencies): RpcHandlers {
   const seeder = present(shared, 'the shared cache of a member');
   return {
     [readCall.name]: async (message, { signal, reserve, afterResponse }) => {

@@ -43,7 +43,7 @@ import { machinesOf, readEdgeStatus, readReports } from './edge-status.ts';
 import { findGrantable, grantOf, namesOf, refuseSuccessors } from './grants.ts';
 import { edgeMethodPrefix } from './messages.ts';
 import type { Roster } from './roster.ts';
-import type { EdgeMethods, EdgesParts, Upstream } from './serve-edges.ts';
+import type { EdgeMethods, EdgesDependencies, Upstream } from './serve-edges.ts';
 import { linkKeyOf, printToken } from './token.ts';
 import { keepPins, type WarmedEdge, warmUp } from './warm-up.ts';
 
@@ -54,7 +54,7 @@ const blocksName = `${edgeMethodPrefix}blocks`;
 const methodNames = [...streamedNames, blocksName];
 
 export class Edges implements OtherCallers, Upstream {
-  readonly parts: EdgesParts;
+  readonly deps: EdgesDependencies;
   readonly reportedMs = new Map<string, number>();
   readonly rosters = new Map<string, Roster>();
   readonly methods: readonly PeerMethod[];
@@ -67,15 +67,15 @@ export class Edges implements OtherCallers, Upstream {
   #names = new Map<string, string>();
   #hasSearchedForFleets = false;
 
-  constructor(parts: EdgesParts) {
-    this.parts = parts;
+  constructor(deps: EdgesDependencies) {
+    this.deps = deps;
     // The code that answers edges is loaded when the first one calls.
     let loading: Promise<EdgeMethods> | undefined;
     const load = () => {
       loading ??= import('./serve-edges.ts').then(({ serveEdges }) => serveEdges(this));
       return loading;
     };
-    const sentTo = ({ name: id }: Peer) => parts.sentToEdges?.with({ edge: this.#names.get(id) ?? id });
+    const sentTo = ({ name: id }: Peer) => deps.sentToEdges?.with({ edge: this.#names.get(id) ?? id });
     this.methods = streamedNames.map((name) => ({
       name,
       maxRequestBytes: maxEdgeRequestBytes,
@@ -115,7 +115,7 @@ export class Edges implements OtherCallers, Upstream {
 
   /** Deletes the members of the edges that were removed or taken over, also before this process started. */
   async #dropFormerMembers(edges: readonly EdgeRecord[], options: CallOptions): Promise<void> {
-    const { kv } = this.parts.context;
+    const { kv } = this.deps.context;
     const active = new Set(edges.filter(({ removedAtMs }) => removedAtMs === undefined).map(({ id }) => id));
     const earlier = this.#hasSearchedForFleets ? [] : await findFleets(kv, options);
     for (const id of [...earlier, ...this.rosters.keys()].filter((each) => !active.has(each))) {
@@ -134,8 +134,8 @@ export class Edges implements OtherCallers, Upstream {
 
   /** Reads the record of the edge that has called. Members of the group have a number, and are refused. */
   async find({ name, number }: Peer, options: CallOptions): Promise<EdgeRecord> {
-    await this.parts.whenCurrent(options);
-    const edge = number === 0 ? await readRecord(this.parts.context.kv, edgeCodec, edgeKey(name), options) : undefined;
+    await this.deps.whenCurrent(options);
+    const edge = number === 0 ? await readRecord(this.deps.context.kv, edgeCodec, edgeKey(name), options) : undefined;
     if (edge !== undefined) return edge.record;
     throw new CopysetError('site.refused', 'The caller is not an edge of this site');
   }
@@ -149,14 +149,14 @@ export class Edges implements OtherCallers, Upstream {
   readonly credentials: Credentials = {
     find: async (accessKeyId, options) => {
       const id = edgeOfKey(accessKeyId);
-      const edge = id && (await readRecord(this.parts.context.kv, edgeCodec, edgeKey(id), options))?.record;
+      const edge = id && (await readRecord(this.deps.context.kv, edgeCodec, edgeKey(id), options))?.record;
       if (!edge || edge.removedAtMs !== undefined) return undefined;
-      return readerOf(this.open(edge), this.parts.account.current.accountId);
+      return readerOf(this.open(edge), this.deps.account.current.accountId);
     },
   };
 
   async status(options: CallOptions): Promise<EdgeStatus[]> {
-    const { context, clock } = this.parts;
+    const { context, clock } = this.deps;
     const edges = (await this.#readAll(options)).filter(({ removedAtMs }) => removedAtMs === undefined);
     if (edges.length === 0) return [];
     const bucketsByName = new Map((await context.buckets.all(options)).map((bucket) => [bucket.name, bucket]));
@@ -168,7 +168,7 @@ export class Edges implements OtherCallers, Upstream {
   readonly service: EdgeService = {
     addEdge: (grant, options = {}) => this.#add(grant, options),
     setEdge: async ({ name, buckets: given, force }, options = {}) => {
-      const { kv, random } = this.parts.context;
+      const { kv, random } = this.deps.context;
       const wanted = await findGrantable(kv, given, options);
       const change = (edge: EdgeRecord) => {
         if (force !== true) refuseSuccessors(edge, wanted);
@@ -184,7 +184,7 @@ export class Edges implements OtherCallers, Upstream {
   };
 
   async #add({ name, buckets: given }: EdgeGrant, options: CallOptions): Promise<NewEdge> {
-    const { context, clock } = this.parts;
+    const { context, clock } = this.deps;
     const { kv, random } = context;
     readValue(nodeName, name, 'the name of an edge');
     const buckets = (await findGrantable(kv, given, options)).map(grantOf);
@@ -213,7 +213,7 @@ export class Edges implements OtherCallers, Upstream {
       return { commit, value: undefined };
     };
     await transact(kv, attempt, options);
-    const addresses = await this.parts.listen(options).catch(async (error: unknown) => {
+    const addresses = await this.deps.listen(options).catch(async (error: unknown) => {
       // Nobody has the token, so the name is free again.
       await kv.commit({ delete: [edgeKey(id)] });
       throw error;
@@ -223,7 +223,7 @@ export class Edges implements OtherCallers, Upstream {
   }
 
   async #remove(name: string, options: CallOptions): Promise<EdgeGrant> {
-    const { clock, findUnconfirmed } = this.parts;
+    const { clock, findUnconfirmed } = this.deps;
     const removal = this.#change(name, () => ({ removedAtMs: Math.floor(clock.wallMs()), pins: undefined }), options);
     // A repetition finds no such edge, but must still report who has not heard of its removal.
     await removal.catch(unlessNotFound);
@@ -239,7 +239,7 @@ export class Edges implements OtherCallers, Upstream {
     change: (edge: EdgeRecord) => Partial<EdgeRecord>,
     options: CallOptions,
   ): Promise<EdgeGrant> {
-    const { kv } = this.parts.context;
+    const { kv } = this.deps.context;
     const attempt = async () => {
       const stored = await this.#findByName(name, options);
       const record = { ...stored.record, ...change(stored.record) };
@@ -252,13 +252,13 @@ export class Edges implements OtherCallers, Upstream {
   }
 
   async #findByName(name: string, options: CallOptions): Promise<Stored<EdgeRecord>> {
-    for await (const stored of scanRecords(this.parts.context.kv, edgeCodec, allEdges, options))
+    for await (const stored of scanRecords(this.deps.context.kv, edgeCodec, allEdges, options))
       if (stored.record.name === name && stored.record.removedAtMs === undefined) return stored;
     throw new CopysetError('not_found', `There is no edge ${name}; \`copyset edge ls\` shows the names`);
   }
 
   #warmed(name: string, options: CallOptions): WarmedEdge {
-    const { context, clock } = this.parts;
+    const { context, clock } = this.deps;
     const { kv, random } = context;
     return {
       kv,
@@ -271,15 +271,15 @@ export class Edges implements OtherCallers, Upstream {
   }
 
   get #box(): SecretBox {
-    return new SecretBox({ dataKey: this.parts.dataKey, rootSecret: this.parts.account.current.key.secretAccessKey });
+    return new SecretBox({ dataKey: this.deps.dataKey, rootSecret: this.deps.account.current.key.secretAccessKey });
   }
 
   #isForgotten({ removedAtMs }: EdgeRecord): boolean {
-    return removedAtMs !== undefined && this.parts.clock.wallMs() - removedAtMs > keepRemovedMs;
+    return removedAtMs !== undefined && this.deps.clock.wallMs() - removedAtMs > keepRemovedMs;
   }
 
   #readAll(options: CallOptions): Promise<EdgeRecord[]> {
-    return collectRecords(this.parts.context.kv, edgeCodec, allEdges, options);
+    return collectRecords(this.deps.context.kv, edgeCodec, allEdges, options);
   }
 }
 

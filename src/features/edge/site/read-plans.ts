@@ -21,9 +21,9 @@ import { blockRefField, listField, uintField } from '../../../store/catalog/code
 import { defineRecord, optional, required } from '../../../store/catalog/codec/record.ts';
 import type { Content, VersionRecord } from '../../../store/catalog/records/version.ts';
 import type { ReadPlan } from '../../../store/object/read-plan.ts';
-import type { GroupParts } from '../../sites/group/parts.ts';
+import type { GroupDependencies } from '../../sites/group/parts.ts';
 
-type Signer = Pick<GroupParts, 'dataKey'> & { readonly clock: Pick<Clock, 'wallMs'> };
+type Signer = Pick<GroupDependencies, 'dataKey'> & { readonly clock: Pick<Clock, 'wallMs'> };
 
 /** A pass consists of a signature and this record. */
 const passCodec = defineRecord('pass of a read plan', 1, {

@@ -37,7 +37,7 @@ const pauseMsPerMember = 2;
 /** An edge is not trusted, so it cannot have a record written more often than this. */
 const minWritePauseMs = 500;
 
-type Parts = { readonly kv: Kv; readonly clock: Pick<Clock, 'monotonicMs' | 'wallMs'> };
+type Dependencies = { readonly kv: Kv; readonly clock: Pick<Clock, 'monotonicMs' | 'wallMs'> };
 
 /** A record, and when this node first saw its report: by the monotonic clock, and by `#listenedMs`. */
 type Watched = Stored<MemberRecord> & { readonly seenAtMs: number; readonly listenedMs: number };
@@ -57,7 +57,7 @@ export function listOf(records: readonly MemberRecord[]): MemberList {
 export class Roster {
   /** The list is undefined until it has been read, so that no member replaces its own with an empty one. */
   list: MemberList | undefined;
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   readonly #edgeId: string;
   readonly #received = new BoundedMap<string, MemberReport>(2 * maxMembers);
   readonly #nextRound = shareNextCall((options) => this.#round(options));
@@ -66,8 +66,8 @@ export class Roster {
   #listenedMs = 0;
   #roundAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(parts: Parts, edgeId: string) {
-    this.#parts = parts;
+  constructor(deps: Dependencies, edgeId: string) {
+    this.#deps = deps;
     this.#edgeId = edgeId;
   }
 
@@ -80,12 +80,12 @@ export class Roster {
     if (report !== undefined) this.#received.set(`${report.info.name} ${report.info.address}`, report);
     const isJoining = report !== undefined && !this.#members.has(report.info.name) && size < maxMembers;
     const pauseMs = report === undefined ? maxStepMs : size * pauseMsPerMember;
-    if (isJoining || this.#parts.clock.monotonicMs() - this.#roundAtMs >= pauseMs)
+    if (isJoining || this.#deps.clock.monotonicMs() - this.#roundAtMs >= pauseMs)
       await this.#nextRound(options).catch(throwIfBug);
   }
 
   async #round(options: CallOptions): Promise<void> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock } = this.#deps;
     const stepMs = Math.min(maxStepMs, clock.monotonicMs() - this.#roundAtMs);
     this.#roundAtMs = clock.monotonicMs();
     const stored = await Array.fromAsync(scanRecords(kv, memberCodec, membersOf(this.#edgeId), options));
@@ -112,7 +112,7 @@ export class Roster {
       (equalBytes(known.value, stored.value) ||
         (stored.record.isSilent && stored.record.report.atMs === known.record.report.atMs));
     if (isSameReport) return { ...known, ...stored };
-    return { ...stored, seenAtMs: this.#parts.clock.monotonicMs(), listenedMs: this.#listenedMs };
+    return { ...stored, seenAtMs: this.#deps.clock.monotonicMs(), listenedMs: this.#listenedMs };
   }
 
   /** The reports that are not due are dropped, because every call brings a newer one. */
@@ -134,7 +134,7 @@ export class Roster {
 
   /** A node that has just started knows the age of a record only from its date. */
   #isDue({ record, seenAtMs }: Watched, next: MemberRecord): boolean {
-    const ageMs = Math.max(this.#parts.clock.monotonicMs() - seenAtMs, next.report.atMs - record.report.atMs);
+    const ageMs = Math.max(this.#deps.clock.monotonicMs() - seenAtMs, next.report.atMs - record.report.atMs);
     return ageMs >= reportEveryMs || (ageMs >= minWritePauseMs && hasNews(record, next));
   }
 

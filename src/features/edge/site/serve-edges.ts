@@ -29,7 +29,7 @@ import { walkWithCachedNodes } from '../../../store/object/content/read-content.
 import type { ObjectContext } from '../../../store/object/context.ts';
 import type { Forward } from '../../../store/object/forwarded-request.ts';
 import { serveBlocks } from '../../sites/blocks/serve-blocks.ts';
-import type { GroupParts } from '../../sites/group/parts.ts';
+import type { GroupDependencies } from '../../sites/group/parts.ts';
 import { peersOf } from '../../sites/group/site-list.ts';
 import {
   answering,
@@ -58,7 +58,7 @@ import { contentOfPass, planForEdge } from './read-plans.ts';
 import { shareRecentChanges } from './recent-changes.ts';
 import { Roster } from './roster.ts';
 
-export type EdgesParts = Pick<GroupParts, 'clock' | 'dataKey' | 'account'> &
+export type EdgesDependencies = Pick<GroupDependencies, 'clock' | 'dataKey' | 'account'> &
   SharedListener & {
     readonly context: ObjectContext;
     /** Counts the bytes of all answers, with the name of the edge as the label `edge`. */
@@ -66,7 +66,7 @@ export type EdgesParts = Pick<GroupParts, 'clock' | 'dataKey' | 'account'> &
   };
 
 export type Upstream = {
-  readonly parts: EdgesParts;
+  readonly deps: EdgesDependencies;
   /** The S3 API for the requests that edges forward. */
   readonly s3: Forward;
   /** When this process last stored the report of each edge. */
@@ -80,7 +80,7 @@ export type Upstream = {
 export type EdgeMethods = { readonly methods: readonly PeerMethod[]; readonly blocks: BlockMethod };
 
 export function serveEdges(edges: Upstream): EdgeMethods {
-  const { context, clock } = edges.parts;
+  const { context, clock } = edges.deps;
   const s3: Forward = (...request) => edges.s3(...request);
   // A check can hold a large record and the nodes of a manifest. The transport's limit on calls bounds the queue.
   const checks = new TeamSemaphore('checks of blocks', {
@@ -88,7 +88,7 @@ export function serveEdges(edges: Upstream): EdgeMethods {
     capacityOfTeam: 32,
     maxWaitersOfTeam: Infinity,
   });
-  const blocks = serveBlocks(context.blocks, edges.parts.differences, async (peer, options) => {
+  const blocks = serveBlocks(context.blocks, edges.deps.differences, async (peer, options) => {
     const granted = await readGranted(context.kv, await requireEdge(edges, peer, options), options);
     const steps = new Steps(clock);
     return async (block) => {
@@ -106,7 +106,7 @@ export function serveEdges(edges: Upstream): EdgeMethods {
       // The edge is not trusted, but its client must not count as coming from the edge's network either.
       const otherAddresses = [request.clientAddress, ...(request.otherAddresses ?? [])];
       const reply = await s3({ ...request, ...origin, otherAddresses }, ...rest);
-      return { ...reply, plan: reply.plan && planForEdge(edges.parts, reply.plan) };
+      return { ...reply, plan: reply.plan && planForEdge(edges.deps, reply.plan) };
     };
     yield* answerForwarded(serve, clock).answer(peer, message, options);
   };
@@ -115,7 +115,7 @@ export function serveEdges(edges: Upstream): EdgeMethods {
 
 /** The syncs of one edge share their reads of the catalog. Scans wait apart, so that they delay no other member. */
 function serveSyncs(edges: Upstream): PeerMethod {
-  const { context, clock } = edges.parts;
+  const { context, clock } = edges.deps;
   const readRecent = shareRecentChanges(context.kv, clock);
   const settingsByEdge = new Map<string, (options: CallOptions) => Promise<Settings | undefined>>();
   const syncing = answering(syncEdge, async (request, peer, options) => {
@@ -148,10 +148,10 @@ type Settings = Pick<SyncAnswer, 'buckets' | 'addresses' | 'otherSites'> & { rea
 async function readSettings(edges: Upstream, peer: Peer, options: CallOptions): Promise<Settings | undefined> {
   const edge = await edges.find(peer, options);
   if (edge.removedAtMs !== undefined) return undefined;
-  const granted = await readGranted(edges.parts.context.kv, edge, options);
+  const granted = await readGranted(edges.deps.context.kv, edge, options);
   const buckets = await Promise.all(granted.map((bucket) => describe(edges, bucket, options)));
   const otherSites = await readOtherSites(edges, granted, options);
-  return { edge, buckets, otherSites, addresses: [...(await edges.parts.readAddresses(options)), ...otherSites] };
+  return { edge, buckets, otherSites, addresses: [...(await edges.deps.readAddresses(options)), ...otherSites] };
 }
 
 async function requireEdge(edges: Upstream, peer: Peer, options: CallOptions): Promise<EdgeRecord> {
@@ -174,7 +174,7 @@ async function sync(
   request: SyncRequest,
   options: CallOptions & CallerAddress,
 ): Promise<SyncAnswer> {
-  const { kv, clock } = edges.parts.context;
+  const { kv, clock } = edges.deps.context;
   const { moves = 0 } = edge;
   if ((request.moves ?? 0) > moves)
     throw new CopysetError('site.refused', `The site that answers has not heard that edge ${edge.name} has moved`);
@@ -186,23 +186,23 @@ async function sync(
     scanBucket && ids.has(scanBucket)
       ? await readVersionPage({ kv, clock }, scanBucket, scanAfter, options)
       : undefined;
-  const digestKey = deriveKey(Buffer.from(edges.parts.dataKey ?? []).toString('hex'), 'copyset edge position v2');
+  const digestKey = deriveKey(Buffer.from(edges.deps.dataKey ?? []).toString('hex'), 'copyset edge position v2');
   const changes = await readChanges(
     { kv: await readLog(options), clock, digestKey, buckets: ids },
     request.after,
     options,
   );
-  const { accountId } = edges.parts.account.current;
+  const { accountId } = edges.deps.account.current;
   const { pins = noSitePins } = edge;
   const lacksPins = request.report.pins !== undefined && request.report.pins.revision !== pins.revision;
-  const forbidsBases = edges.parts.differences.mode === 'off' || undefined;
+  const forbidsBases = edges.deps.differences.mode === 'off' || undefined;
   const upstream = { ...routes, accountId, moves, list, forbidsBases, pins: lacksPins ? pins : undefined };
   return { ...changes, ...upstream, isRemoved: false, buckets, ...(!changes.hasMore && page) };
 }
 
 /** Passes the call on to the edge's roster. Resolves with the list if the caller is a member that does not have it. */
 async function hearMember(
-  { parts: { context, clock }, rosters }: Upstream,
+  { deps: { context, clock }, rosters }: Upstream,
   { id }: EdgeRecord,
   { member: info, report }: SyncRequest,
   { address, signal }: CallOptions & CallerAddress,
@@ -213,8 +213,8 @@ async function hearMember(
 }
 
 /** Returns the addresses of the sites that could take the edge over. The edge learns of no other sites. */
-async function readOtherSites({ parts }: Upstream, granted: readonly BucketRecord[], options: CallOptions) {
-  const group = (await readRecord(parts.context.kv, groupCodec, groupKey, options))?.record;
+async function readOtherSites({ deps }: Upstream, granted: readonly BucketRecord[], options: CallOptions) {
+  const group = (await readRecord(deps.context.kv, groupCodec, groupKey, options))?.record;
   const hasAll = (site: string) => granted.every((each) => isReplicated(each) && sitesOf(each.sites).includes(site));
   const others = group === undefined || granted.length === 0 ? [] : peersOf(group);
   return others.filter(({ name }) => hasAll(name)).flatMap(({ addresses }) => addresses);
@@ -222,12 +222,12 @@ async function readOtherSites({ parts }: Upstream, granted: readonly BucketRecor
 
 /** A full or failing catalog must not keep edges from reading, so a report that cannot be stored is dropped. */
 async function storeReport(
-  { parts, reportedMs }: Upstream,
+  { deps, reportedMs }: Upstream,
   { id, pins = noSitePins }: EdgeRecord,
   { report, member }: SyncRequest,
   options: CallOptions,
 ) {
-  const { clock, context } = parts;
+  const { clock, context } = deps;
   const nowMs = clock.monotonicMs();
   const sinceMs = nowMs - getOrCreate(reportedMs, id, () => Number.NEGATIVE_INFINITY);
   // `warmup` follows a single edge through this record, so news about pins is stored sooner.
@@ -250,26 +250,26 @@ async function storeReport(
 }
 
 /** The edge gets only the settings that it needs to answer reads. */
-async function describe({ parts }: Upstream, bucket: BucketRecord, options: CallOptions): Promise<GrantedBucket> {
+async function describe({ deps }: Upstream, bucket: BucketRecord, options: CallOptions): Promise<GrantedBucket> {
   const record = fieldsFor('edge', bucket);
   if (!isReplicated(bucket)) return { record, behindMs: 0, readsLatest: false };
   const { readsLatest = false } = bucket.sites;
   if (mayLackVersions(bucket)) return { record, readsLatest };
-  const completeMs = (await readCompleteMs(parts.context.kv, bucket, options)) || bucket.createdAtMs;
-  return { record, behindMs: Math.ceil(Math.max(0, parts.clock.wallMs() - completeMs)), readsLatest };
+  const completeMs = (await readCompleteMs(deps.context.kv, bucket, options)) || bucket.createdAtMs;
+  return { record, behindMs: Math.ceil(Math.max(0, deps.clock.wallMs() - completeMs)), readsLatest };
 }
 
 /** Returns the block as the version has it, or undefined if the edge may not have it. */
 async function findInVersion(
-  { parts }: Upstream,
+  { deps }: Upstream,
   granted: readonly BucketRecord[],
   block: WantedBlock,
   options: CallOptions,
 ): Promise<WantedBlock | undefined> {
   const { name, bytes, from, of } = block;
   if (of === undefined || !granted.some(({ id }) => id === of.bucket) || from > (bytes ?? from)) return undefined;
-  const { context } = parts;
-  const version = contentOfPass(parts, of.bucket, of.pass) ?? (await readCacheable(context, of, options));
+  const { context } = deps;
+  const version = contentOfPass(deps, of.bucket, of.pass) ?? (await readCacheable(context, of, options));
   if (version === undefined) return undefined;
   // A block without a size is a node of the manifest, on the path to this offset.
   const window = { from: of.at, to: of.at + 1 };

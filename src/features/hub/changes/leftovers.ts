@@ -39,7 +39,7 @@ export function cleanupPosition(context: Pick<ObjectContext, 'kv' | 'clock'>) {
   return new JobPosition(context, { job: 'hub-cleanup', codec });
 }
 
-type Parts = Omit<Cleaner, 'bucket'> & {
+type Dependencies = Omit<Cleaner, 'bucket'> & {
   readonly store: ObjectStore;
   readonly signal: AbortSignal;
   readonly confirmation?: RecentConfirmation | undefined;
@@ -57,8 +57,8 @@ type Parts = Omit<Cleaner, 'bucket'> & {
  * objects. If one repository fails, the others are still cleaned, and the first error is thrown at the end. Errors
  * that a bucket's users can cause, as with a damaged document or a locked object, are only passed to `onSkipped`.
  */
-export async function removeLeftovers(parts: Parts): Promise<void> {
-  const { store, clock, random, signal, progress, nowMs, onSkipped, confirmation, position } = parts;
+export async function removeLeftovers(deps: Dependencies): Promise<void> {
+  const { store, clock, random, signal, progress, nowMs, onSkipped, confirmation, position } = deps;
   const beforeMs = (nowMs ?? clock.wallMs()) - graceMs;
   let failure: CopysetError | undefined;
   const skip = (path: string) => (cause: unknown) => {
@@ -113,7 +113,7 @@ async function* placesIn(bucket: HubBucket): AsyncGenerator<RepositoryPlace> {
 }
 
 async function cleanRepository(
-  cleaner: Cleaner & Pick<Parts, 'confirmation'> & { readonly surveyed: Set<string> },
+  cleaner: Cleaner & Pick<Dependencies, 'confirmation'> & { readonly surveyed: Set<string> },
   place: RepositoryPlace,
   beforeMs: number,
 ): Promise<void> {

@@ -171,13 +171,17 @@ async function continueUpload(bucket: HubBucket, task: Storing): Promise<Progres
   return { id, starts: [], bytes: 0 };
 }
 
-type Parts = {
+type Dependencies = {
   readonly earlier: Progress;
   /** Gets the ETag of each part whose bytes were hashed. So the upload cannot be completed with any other bytes. */
   readonly parts: CompletedPart[];
 };
 
-async function* readStored(bucket: HubBucket, task: Storing, { earlier, parts }: Parts): AsyncGenerator<Uint8Array> {
+async function* readStored(
+  bucket: HubBucket,
+  task: Storing,
+  { earlier, parts }: Dependencies,
+): AsyncGenerator<Uint8Array> {
   const { id, starts, bytes } = earlier;
   for (const [at, start] of starts.entries()) {
     const number = at + 1;
@@ -192,7 +196,7 @@ async function* readStored(bucket: HubBucket, task: Storing, { earlier, parts }:
   }
 }
 
-type PartWriting = Parts & { readonly upload: UploadPath; readonly chunks: AsyncIterable<Uint8Array> };
+type PartWriting = Dependencies & { readonly upload: UploadPath; readonly chunks: AsyncIterable<Uint8Array> };
 
 /**
  * Each part is collected before it is written, so that a slow upstream holds none of the memory for requests. Memory

@@ -17,9 +17,9 @@ import { realIdOf } from '../../../store/catalog/stamps.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { withRetriedReads } from '../../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
-import type { AdminParts } from './parts.ts';
+import type { AdminDependencies } from './parts.ts';
 
-export function conflictService({ storage, sites }: AdminParts): ConflictService {
+export function conflictService({ storage, sites }: AdminDependencies): ConflictService {
   return {
     async *listConflicts({ bucket: name, prefix }, options = {}) {
       const { kv } = storage.context;

@@ -23,7 +23,7 @@ import { keyProblems } from './key-problems.ts';
 import { judgeLinks } from './link-problems.ts';
 import { describeDropped, judgeOutages, noOutages } from './outage-problems.ts';
 import { judgePair } from './pair-problems.ts';
-import type { AdminParts } from './parts.ts';
+import type { AdminDependencies } from './parts.ts';
 import { arbiterProblems, describeUnreplicated, judgeRoles } from './role-problems.ts';
 
 /** Every scrape of the metrics counts the versions again, so it counts only this many in each bucket. */
@@ -32,21 +32,21 @@ const maxCounted = 1_000;
 const greetingGapMs = 6_000;
 
 export async function groupHealth(
-  parts: AdminParts,
+  deps: AdminDependencies,
   conflictCounter: ConflictCounter,
   buckets: readonly BucketRecord[],
   options: CallOptions,
 ): Promise<Report> {
-  await parts.sites.group.probe(options);
-  const group = await parts.sites.group.status(options);
+  await deps.sites.group.probe(options);
+  const group = await deps.sites.group.status(options);
   const [replication, unreplicated, { kept, deletedBuckets }, attachments] = await Promise.all([
-    parts.sites.replication.status(options).then((statuses) => withoutContact(statuses, group)),
-    findUnreplicated(parts.storage.context.kv, buckets, options),
-    parts.sites.replication.kept(options),
-    parts.sites.attachments.list(options),
+    deps.sites.replication.status(options).then((statuses) => withoutContact(statuses, group)),
+    findUnreplicated(deps.storage.context.kv, buckets, options),
+    deps.sites.replication.kept(options),
+    deps.sites.attachments.list(options),
   ]);
-  const arbiter = parts.arbiter?.status();
-  const receivedBytes = Object.fromEntries(parts.sites.replication.receivedBytes());
+  const arbiter = deps.arbiter?.status();
+  const receivedBytes = Object.fromEntries(deps.sites.replication.receivedBytes());
   const dropped = buckets.flatMap(({ name, sites }) =>
     sites?.dropped ? [{ bucket: name, home: sites.dropped.home }] : [],
   );
@@ -55,7 +55,7 @@ export async function groupHealth(
   const links = judgeLinks(replication, { group, outages, nowMs: systemClock.wallMs() });
   const isOfOutage = ({ code, about }: Issue) =>
     code.endsWith('unreachable') && outages.down.includes(about.site ?? '');
-  const pair = await judgePair(parts, group, buckets, options);
+  const pair = await judgePair(deps, group, buckets, options);
   const verified = judgeVerifications(replication);
   const conflicts = group === undefined ? [] : await conflictCounter.current(options);
   return {
@@ -73,7 +73,7 @@ export async function groupHealth(
     },
     issues: [
       ...outages.issues,
-      ...(group === undefined ? [] : await keyProblems(parts, group, replication, options)),
+      ...(group === undefined ? [] : await keyProblems(deps, group, replication, options)),
       ...roles.issues,
       ...pair.issues,
       ...(group?.issues ?? []).filter((each) => !isOfOutage(each)),
@@ -96,7 +96,7 @@ export async function groupHealth(
 }
 
 /** Reports whether this node can do its part in the group, and reach the other sites and the arbiter. */
-export async function ownHealth({ sites, arbiter }: AdminParts, options: CallOptions): Promise<Report> {
+export async function ownHealth({ sites, arbiter }: AdminDependencies, options: CallOptions): Promise<Report> {
   const group = await sites.group.status(options);
   const ofArbiter = arbiter?.status();
   return {

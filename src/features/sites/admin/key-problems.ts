@@ -4,12 +4,12 @@ import { deadline } from '../../../base/clock.ts';
 import type { GroupStatus } from '../../../contracts/admin/group-service.ts';
 import { type Issue, issue, messagesOf } from '../../../contracts/admin/issues.ts';
 import type { BucketReplicationStatus } from '../../../contracts/admin/replication-status.ts';
-import type { AdminParts } from './parts.ts';
+import type { AdminDependencies } from './parts.ts';
 
 const maxWaitMs = 2_000;
 
 export async function keyProblems(
-  { sites, storage }: AdminParts,
+  { sites, storage }: AdminDependencies,
   group: GroupStatus,
   replication: readonly BucketReplicationStatus[],
   options: CallOptions,
@@ -32,11 +32,11 @@ export async function keyProblems(
 
 /** Adds the problems with the partner's keys to the result of `copyset site protect`. */
 export async function withKeyProblems(
-  parts: AdminParts,
+  deps: AdminDependencies,
   group: GroupStatus,
   options: CallOptions,
 ): Promise<GroupStatus> {
-  const issues = [...group.issues, ...(await keyProblems(parts, group, [], options))];
+  const issues = [...group.issues, ...(await keyProblems(deps, group, [], options))];
   return { ...group, issues, problems: messagesOf(issues, 'problem') };
 }
 

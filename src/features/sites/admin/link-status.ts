@@ -33,27 +33,27 @@ import { readResults } from './verify/results.ts';
 const bucketsAtOnce = 16;
 
 export async function readStatus(
-  parts: SiteParts,
+  deps: SiteParts,
   keepers: SetKeepers,
   options: CallOptions,
 ): Promise<BucketReplicationStatus[]> {
   // The link of a bucket that is being created or deleted looks broken. That ends within seconds, unless it must wait.
   const isPassing = (bucket: ReplicatedBucket) => isUnsettled(bucket) && releasesLostStandby(bucket.sites);
-  const buckets = (await parts.context.buckets.where(isReplicated, options)).filter((bucket) => !isPassing(bucket));
-  const sources = await mapBounded(buckets, bucketsAtOnce, (bucket) => readSource(parts, bucket, options));
+  const buckets = (await deps.context.buckets.where(isReplicated, options)).filter((bucket) => !isPassing(bucket));
+  const sources = await mapBounded(buckets, bucketsAtOnce, (bucket) => readSource(deps, bucket, options));
   const withLogs = sources.filter((source): source is SourceState => source.head !== undefined);
-  const warnings = warnAboutBacklogs(parts, withLogs);
-  const judge = await judgeSets(parts, keepers, buckets, options);
+  const warnings = warnAboutBacklogs(deps, withLogs);
+  const judge = await judgeSets(deps, keepers, buckets, options);
   return mapBounded(sources, bucketsAtOnce, async (source) => {
     const { bucket } = source;
     const { sites } = bucket;
     const { home, self, epoch, hold } = sites;
-    const links = [...(await linksTo(parts, bucket, options)), ...linksFrom(parts, source)];
+    const links = [...(await linksTo(deps, bucket, options)), ...linksFrom(deps, source)];
     const writers = sites.writers?.map(({ site }) => site).filter((site) => site !== self || isWriter(sites));
-    const verifications = await readResults(parts, bucket, options);
+    const verifications = await readResults(deps, bucket, options);
     const { standby, problem } = judge(bucket, links);
     const ofSet = problem ?? problemOfStandby(source, links);
-    const issues = [problemOf(parts, bucket, links), ofSet].filter((each) => each !== undefined);
+    const issues = [problemOf(deps, bucket, links), ofSet].filter((each) => each !== undefined);
     return {
       bucket: bucket.name,
       home,
@@ -82,7 +82,7 @@ function problemOfStandby({ bucket, reports }: Source, links: readonly LinkStatu
   return issue('arbiter.failed', { site, buckets: [bucket.name] }, `Site ${site} reports: ${problem}`);
 }
 
-function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly LinkStatus[]): Issue | undefined {
+function problemOf(deps: SiteParts, bucket: ReplicatedBucket, links: readonly LinkStatus[]): Issue | undefined {
   const { home, self, hold } = bucket.sites;
   const about = { site: home, buckets: [bucket.name] };
   if (hold === 'restored') {
@@ -100,7 +100,7 @@ function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly L
     'replication.home_unreachable',
     about,
     (offer) =>
-      `Site ${home}, the home of bucket ${bucket.name}, does not answer. ${whyNoFailover(parts, bucket)} ` +
+      `Site ${home}, the home of bucket ${bucket.name}, does not answer. ${whyNoFailover(deps, bucket)} ` +
       `If site ${home} is down, run ${offer(sh`copyset failover --from ${home} --dry-run`)} here.`,
   );
 }

@@ -10,12 +10,12 @@ import { isReplicated } from '../../../store/catalog/replicated.ts';
 import { pairStateOf } from '../protocol/core/change-roles.ts';
 import { needsArbiter } from '../replication.ts';
 import { findTwins } from '../roles/names/reservations.ts';
-import type { AdminParts } from './parts.ts';
+import type { AdminDependencies } from './parts.ts';
 
 type PairHealth = { readonly issues: readonly Issue[]; readonly optedOut?: string[]; readonly degradation?: string };
 
 export async function judgePair(
-  { sites, arbiter, storage }: AdminParts,
+  { sites, arbiter, storage }: AdminDependencies,
   group: GroupStatus | undefined,
   buckets: readonly BucketRecord[],
   options: CallOptions,

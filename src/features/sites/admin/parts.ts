@@ -23,7 +23,7 @@ export type Sites = {
   stop(): Promise<void>;
 };
 
-export type AdminParts = Pick<Host, 'storage' | 'jobs'> & {
+export type AdminDependencies = Pick<Host, 'storage' | 'jobs'> & {
   readonly sites: Sites;
   readonly arbiter: Arbiter | undefined;
 };

@@ -11,20 +11,20 @@ import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';
 import type { Replication, RoleChange } from '../replication.ts';
 import { withoutContact } from './group-health.ts';
-import type { AdminParts } from './parts.ts';
+import type { AdminDependencies } from './parts.ts';
 
-export function replicationService(parts: AdminParts): ReplicationService {
+export function replicationService(deps: AdminDependencies): ReplicationService {
   const statusOf = async (replication: Replication, bucket: string, options?: CallOptions) => {
     const found = (await replication.status(options)).find((each) => each.bucket === bucket);
     if (found !== undefined) return found;
-    await findBucket(parts.storage.context.kv, bucket, options);
+    await findBucket(deps.storage.context.kv, bucket, options);
     throw new CopysetError('precondition_failed', `bucket ${bucket} is not replicated`);
   };
   return {
-    ...parts.sites.replication.undo,
-    ...parts.sites.failover,
+    ...deps.sites.replication.undo,
+    ...deps.sites.failover,
     replicateBucket: async ({ bucket, force, ...given }, options) => {
-      const replication = await replicationOf(parts);
+      const replication = await replicationOf(deps);
       const isAutomatic = given.standby === '' ? false : given.failsOverAutomatically;
       const hasOptedOut = isAutomatic === undefined ? undefined : !isAutomatic;
       const change = Object.entries({ ...given, standby: given.standby === '' ? null : given.standby, hasOptedOut });
@@ -33,29 +33,29 @@ export function replicationService(parts: AdminParts): ReplicationService {
       return statusOf(replication, bucket, options);
     },
     listReplication: async (_, options) =>
-      withoutContact(await (await replicationOf(parts)).status(options), await parts.sites.group.status(options)),
-    previewTakeOver: async ({ bucket }, options) => (await replicationOf(parts)).previewTakeOver(bucket, options),
+      withoutContact(await (await replicationOf(deps)).status(options), await deps.sites.group.status(options)),
+    previewTakeOver: async ({ bucket }, options) => (await replicationOf(deps)).previewTakeOver(bucket, options),
     takeOverBucket: async ({ bucket, force, abortsUploads }, options) =>
-      (await replicationOf(parts)).takeOver(bucket, { ...options, force, abortsUploads }),
+      (await replicationOf(deps)).takeOver(bucket, { ...options, force, abortsUploads }),
     stopReplicating: async ({ bucket, force }, options) => {
-      const { replication } = parts.sites;
-      const read = async () => (await findBucket(parts.storage.context.kv, bucket, options)).record;
+      const { replication } = deps.sites;
+      const read = async () => (await findBucket(deps.storage.context.kv, bucket, options)).record;
       const before = isReplicated(await read()) ? await statusOf(replication, bucket, options) : undefined;
       await replication.stopReplicating(bucket, { ...options, force });
       return before ?? statusWithoutLinks(await read());
     },
     verifySites: async function* (request, options) {
-      yield* (await replicationOf(parts)).verify(request, options);
+      yield* (await replicationOf(deps)).verify(request, options);
     },
     rejoinBucket: async function* ({ bucket }, options) {
-      const replication = await replicationOf(parts);
+      const replication = await replicationOf(deps);
       const status = await statusOf(replication, bucket, options);
-      if (status.home === (await parts.sites.group.view())?.self.name) {
+      if (status.home === (await deps.sites.group.view())?.self.name) {
         const advice = `Run the command in a site that has a replica: ${status.sites.slice(1).join(', ')}`;
         throw new CopysetError('precondition_failed', `this site is the home of bucket ${bucket}. ${advice}`);
       }
-      const work = (job: JobControl) => rejoin(parts, { replication, status }, job);
-      yield* parts.jobs.follow(parts.jobs.start({ kind: 'rejoin', bucket, unit: 'bytes' }, work), options);
+      const work = (job: JobControl) => rejoin(deps, { replication, status }, job);
+      yield* deps.jobs.follow(deps.jobs.start({ kind: 'rejoin', bucket, unit: 'bytes' }, work), options);
     },
   };
 }
@@ -74,7 +74,7 @@ function statusWithoutLinks({ name: bucket, sites }: BucketRecord): BucketReplic
   };
 }
 
-async function replicationOf({ sites }: AdminParts): Promise<Replication> {
+async function replicationOf({ sites }: AdminDependencies): Promise<Replication> {
   if ((await sites.group.view()) !== undefined) return sites.replication;
   if (sites.group.removal !== undefined) await sites.group.requireMember();
   throw new CopysetError(
@@ -87,7 +87,7 @@ const progressMs = 1_000;
 
 /** The progress counts all data that arrives from the home, so it includes that of other buckets. */
 async function rejoin(
-  { storage }: AdminParts,
+  { storage }: AdminDependencies,
   { replication, status }: { readonly replication: Replication; readonly status: BucketReplicationStatus },
   job: JobControl,
 ): Promise<void> {

@@ -16,7 +16,7 @@ type Standing = { readonly standby: BucketReplicationStatus['standby']; readonly
 type OwnSet = { readonly isReady: boolean; readonly lagging: readonly ReplicatedBucket[] };
 
 export async function judgeSets(
-  parts: SiteParts,
+  deps: SiteParts,
   keepers: SetKeepers,
   buckets: readonly ReplicatedBucket[],
   options: CallOptions,
@@ -25,8 +25,8 @@ export async function judgeSets(
   for (const { sites } of buckets) {
     const set = setOf(sites);
     if (set?.home !== sites.self || ownSets.has(set.standby)) continue;
-    const { state } = (await readSets(parts.context.kv, set.standby, options)).record;
-    const lagging = (await membersOf(parts, set, options)).filter((member) => !isReady(member));
+    const { state } = (await readSets(deps.context.kv, set.standby, options)).record;
+    const lagging = (await membersOf(deps, set, options)).filter((member) => !isReady(member));
     ownSets.set(set.standby, { isReady: state === 'ready' && lagging.length === 0, lagging });
   }
   return (bucket, links) => {

@@ -26,7 +26,7 @@ type Announcement = { readonly orders: readonly AnnouncedOrder[]; readonly mayWa
 type Work<Q, A> = (request: Q, options: CallOptions) => Promise<A>;
 
 export class Intakes {
-  readonly #parts: SiteParts;
+  readonly #deps: SiteParts;
   /** The bytes of blocks that this process has received from each site. */
   readonly receivedBytes = new Map<string, number>();
   readonly #differences: DifferenceMode;
@@ -42,14 +42,14 @@ export class Intakes {
   readonly #receive: Work<Order, void>;
   readonly #announce: Work<Announcement, void>;
 
-  constructor(parts: SiteParts, { memoryBytes, differences }: IntakeSettings) {
-    this.#parts = parts;
+  constructor(deps: SiteParts, { memoryBytes, differences }: IntakeSettings) {
+    this.#deps = deps;
     this.#differences = differences;
     this.#memory = new WindowMemory(memoryBytes);
     this.#pay = this.#atCoordinator('pay', (payment: Payment & { readonly source: string }, call) =>
-      getOrCreate(this.#limits, payment.source, () => new LinkBucket(parts.context.clock)).pay(payment, call),
+      getOrCreate(this.#limits, payment.source, () => new LinkBucket(deps.context.clock)).pay(payment, call),
     );
-    this.#carrier = new Carrier(parts.context, (source, use) => this.downloaderFor(source, use));
+    this.#carrier = new Carrier(deps.context, (source, use) => this.downloaderFor(source, use));
     this.#calls = {
       carry: this.#atAnyNode('carry', (task: Task, call) => this.#carrier.carry(task, call)),
       protect: this.#atAnyNode('protect', (whole: Whole, call) => this.#carrier.protect(whole, call)),
@@ -61,7 +61,7 @@ export class Intakes {
   /** A standby's small writes have a downloader of their own, so that the links never queue behind them. */
   downloaderFor(source: string, use?: 'small-writes'): Downloader {
     return getOrCreate(this.#downloaders, `${source} ${use}`, () => {
-      const { peers, context } = this.#parts;
+      const { peers, context } = this.#deps;
       return new Downloader({
         peers,
         site: source,
@@ -77,10 +77,10 @@ export class Intakes {
   /** Returns this process's intake for the source. Links use it directly, because they run on the coordinator. */
   of(source: string): Intake {
     return getOrCreate(this.#intakes, source, () => {
-      const { context, cluster } = this.#parts;
+      const { context, cluster } = this.#deps;
       const downloader = this.downloaderFor(source);
       const pool = new CarrierPool({ ...this.#calls, clock: context.clock, cluster, downloader });
-      return new Intake(this.#parts, this.#carrier, pool);
+      return new Intake(this.#deps, this.#carrier, pool);
     });
   }
 
@@ -103,7 +103,7 @@ export class Intakes {
 
   /** A part that fails to arrive now is fetched with its version, which then reports the cause. */
   #queue({ orders, mayWait }: Announcement): void {
-    const { stopping: signal, log, isSpaceNeeded } = this.#parts;
+    const { stopping: signal, log, isSpaceNeeded } = this.#deps;
     for (const order of orders) {
       const intake = this.of(order.source);
       const waits = () => mayWait && (this.#differences === 'always' || intake.similar.has(order.bucketId));
@@ -115,7 +115,7 @@ export class Intakes {
 
   /** Lets the other nodes call `work`, and returns the function that runs it on a given node. */
   #atAnyNode<Q, A>(name: string, work: Work<Q, A>) {
-    const { cluster, stopping } = this.#parts;
+    const { cluster, stopping } = this.#deps;
     cluster?.answer(`replication.${name}`, async (request, call) => {
       throwIfAborted(stopping);
       // `AbortSignal.any` would leave a reference in `stopping` for every call.
@@ -133,7 +133,7 @@ export class Intakes {
   #atCoordinator<Q, A>(name: string, work: Work<Q, A>): Work<Q, A> {
     const atNode = this.#atAnyNode(name, work);
     return async (request, options) => {
-      const { name: self = '', coordinator = self } = this.#parts.cluster ?? {};
+      const { name: self = '', coordinator = self } = this.#deps.cluster ?? {};
       try {
         return await atNode(coordinator, request, options);
       } catch (error) {

@@ -13,14 +13,14 @@ import type { AccessKey } from '../../../store/access/credentials.ts';
 import { acceptRootSecret, readDataKey, readReplacement } from '../../../store/access/data-key.ts';
 import { readStore } from '../../../store/catalog/format-level.ts';
 import { accountIdOfStore } from '../../../store/catalog/records/store-entry.ts';
-import type { GroupParts } from './parts.ts';
+import type { GroupDependencies } from './parts.ts';
 
 /**
  * Switches this node to the group's account id and root key. Rejects with `precondition_failed` if the configuration
  * has another root key.
  */
-export async function followAccount(parts: GroupParts, groupKey: AccessKey, options: CallOptions): Promise<void> {
-  const { kv, dataKey, account, log } = parts;
+export async function followAccount(deps: GroupDependencies, groupKey: AccessKey, options: CallOptions): Promise<void> {
+  const { kv, dataKey, account, log } = deps;
   const accountId = accountIdOfStore((await readStore(kv, options)).record);
   const { accessKeyId, secretAccessKey: rootSecret } = groupKey;
   const { key: own } = account.current;
@@ -36,7 +36,7 @@ export async function followAccount(parts: GroupParts, groupKey: AccessKey, opti
     );
   const key = { accessKeyId, secretAccessKey: rootSecret };
   if ((await readDataKey(kv, rootSecret, options)) === undefined)
-    await acceptRootSecret(parts, { dataKey, rootSecret, runningSecret: own.secretAccessKey }, options);
+    await acceptRootSecret(deps, { dataKey, rootSecret, runningSecret: own.secretAccessKey }, options);
   await account.saveRootKey(key);
   account.switchTo({ key, accountId });
   log.info("This site now has its group's root key.", { accessKeyId });
@@ -46,7 +46,7 @@ export async function followAccount(parts: GroupParts, groupKey: AccessKey, opti
  * Rejects while the root key is being replaced. The new key takes effect at the next start, and would then separate
  * this site from a site that it has invited or joined in between.
  */
-export async function refuseRootKeyReplacement({ kv }: GroupParts, options: CallOptions): Promise<void> {
+export async function refuseRootKeyReplacement({ kv }: GroupDependencies, options: CallOptions): Promise<void> {
   if ((await readReplacement(kv, options)) === undefined) return;
   const advice = 'Stop all its servers, and start them with the new root key first';
   throw new CopysetError('precondition_failed', `The root key of this site is being replaced. ${advice}`);

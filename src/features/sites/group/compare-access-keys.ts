@@ -17,7 +17,7 @@ export function compareAccessKeys(records: GroupRecords, greetings: Greetings): 
       copied !== undefined &&
       isOfTerm(group, copied) &&
       copied.counter >= position.record.latest.counter &&
-      (await includesChange({ kv: records.parts.kv, group, site: site.id }, copied, options));
+      (await includesChange({ kv: records.deps.kv, group, site: site.id }, copied, options));
     return (await hasAll(greetings.contactWith(site).position)) || hasAll(await greetings.askPosition(site, options));
   };
   const refresh = async (name: string, options: CallOptions) => {

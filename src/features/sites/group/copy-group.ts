@@ -53,7 +53,7 @@ export async function answerCopy(
   peer: Peer,
   options: CallOptions,
 ): Promise<Page> {
-  const { kv } = records.parts;
+  const { kv } = records.deps;
   const attempt = async () => {
     const { group, position } = await records.require(options);
     const caller = idOfCaller(group, peer);
@@ -77,10 +77,10 @@ export async function answerCopy(
   return transact(kv, attempt, options);
 }
 
-async function readKeys({ parts, box }: GroupRecords, after: string, options: CallOptions) {
+async function readKeys({ deps, box }: GroupRecords, after: string, options: CallOptions) {
   const keys: SharedKey[] = [];
   let bytes = 0;
-  for await (const { record, value } of scanRecords(parts.kv, accessKeyCodec, rangeAfter(after), options)) {
+  for await (const { record, value } of scanRecords(deps.kv, accessKeyCodec, rangeAfter(after), options)) {
     const shared = shareKey(box, record);
     if (shared !== undefined) keys.push(shared);
     bytes += value.byteLength;
@@ -137,7 +137,7 @@ async function storeSites(
  * sites knows to be revoked.
  */
 export async function takeFromSite(records: GroupRecords, source: Source, options: CallOptions): Promise<void> {
-  const { kv, random, log } = records.parts;
+  const { kv, random, log } = records.deps;
   const before = await records.require(options);
   if (!isHome(before.group)) throw conflict();
   const position = withChange(before.position, { recoveryId: newId(random) });
@@ -150,7 +150,7 @@ export async function takeFromSite(records: GroupRecords, source: Source, option
   const wasRestored = isOfTerm(before.group, taken.latest);
   const siteIds = new Set([...before.group.sites, ...first.sites].map(({ id }) => id));
   const meeting = { own: position.record, theirs: taken, siteIds, changedAtMs };
-  const stamp = nextStamp(records.parts, before.group, [position.record, taken]);
+  const stamp = nextStamp(records.deps, before.group, [position.record, taken]);
   const report: MergeReport = { revoked: [], added: [], changed: [], notTaken: [] };
   const choose = wasRestored ? afterRestore(meeting) : afterMove(meeting, stamp, report);
   for (let [page, after] = [first, '']; ; page = await pageAfter(after)) {
@@ -168,7 +168,7 @@ export async function takeFromSite(records: GroupRecords, source: Source, option
   };
   // The merge needs a stamp in the version vector only if it may have put that stamp on a key.
   const atMs = report.changed.length + report.notTaken.length > 0 ? stamp.atMs : undefined;
-  const counted = countChange(records.parts, commit, { group, position, taken, atMs });
+  const counted = countChange(records.deps, commit, { group, position, taken, atMs });
   if (!(await kv.commit(counted, options)).committed) throw conflict();
   await records.read(options);
   const from = source.site;
@@ -194,11 +194,10 @@ type PageToStore = {
 /** Commits the differences between the page and this site's keys in the range that the page covers. */
 async function storeKeys(records: GroupRecords, given: PageToStore, options: CallOptions): Promise<void> {
   const { page, after, position, choose } = given;
-  const { parts, box } = records;
+  const { deps, box } = records;
   const range = { ...rangeAfter(after), ...(page.last !== undefined && { to: rangeAfter(page.last).from }) };
   const own = new Map<string, Stored<AccessKeyRecord>>();
-  for await (const each of scanRecords(parts.kv, accessKeyCodec, range, options))
-    own.set(each.record.accessKeyId, each);
+  for await (const each of scanRecords(deps.kv, accessKeyCodec, range, options)) own.set(each.record.accessKeyId, each);
   const theirs = new Map(page.keys.map((shared) => [shared.record.accessKeyId, shared]));
   let batch = emptyBatch();
   for (const id of new Set([...own.keys(), ...theirs.keys()])) {
@@ -208,7 +207,7 @@ async function storeKeys(records: GroupRecords, given: PageToStore, options: Cal
     const chosen = choose(before, theirs.get(id));
     const encode = ({ record, secret }: SharedKey) => {
       const kept = before?.secret === secret ? stored?.record.encryptedSecret : undefined;
-      const encryptedSecret = kept ?? box.encrypt(id, secret, parts.random);
+      const encryptedSecret = kept ?? box.encrypt(id, secret, deps.random);
       // Sessions that have ended at either site stay ended, whichever version of the key wins.
       const times = [record, stored?.record, theirs.get(id)?.record].map((each) => each?.enabledAtMs ?? 0);
       const local = { isDisabledHere: stored?.record.isDisabledHere, enabledAtMs: Math.max(...times) || undefined };
@@ -237,13 +236,13 @@ function emptyBatch(): { expect: Expectation[]; put: Put[]; delete: Uint8Array[]
  * group, if the home has moved, or if another node is copying at the same time.
  */
 async function commitAt(
-  { parts }: GroupRecords,
+  { deps }: GroupRecords,
   position: Stored<GroupPosition>,
   { expect = [], put = [], delete: deletes = [] }: Commit,
   options: CallOptions,
 ): Promise<void> {
   const commit = { expect: [...expect, unchanged(position)], put, delete: deletes };
-  if (!(await parts.kv.commit(commit, options)).committed) throw conflict();
+  if (!(await deps.kv.commit(commit, options)).committed) throw conflict();
 }
 
 function conflict(): CopysetError {

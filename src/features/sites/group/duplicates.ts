@@ -12,9 +12,9 @@ import {
   greetersRange,
 } from '../../../store/catalog/records/group.ts';
 import { collectRecords, readRecord } from '../../../store/catalog/stored.ts';
-import type { GroupParts } from './parts.ts';
+import type { GroupDependencies } from './parts.ts';
 
-type Parts = Pick<GroupParts, 'kv' | 'clock'>;
+type Dependencies = Pick<GroupDependencies, 'kv' | 'clock'>;
 
 const maxGreeters = 4;
 /** The last greetings of a former coordinator can arrive after the first ones of its successor. */
@@ -22,7 +22,12 @@ const minReturns = 10;
 const forgetAfterMs = 30_000;
 
 /** Returns an address of each store that greets as this site, if there are several. */
-export async function noteGreeter({ kv, clock }: Parts, site: number, greeter: Greeter | undefined, call: CallOptions) {
+export async function noteGreeter(
+  { kv, clock }: Dependencies,
+  site: number,
+  greeter: Greeter | undefined,
+  call: CallOptions,
+) {
   const key = greetersKey(site);
   const known = (await readRecord(kv, greetersCodec, key, call))?.record;
   const atMs = Math.floor(clock.wallMs());
@@ -37,7 +42,7 @@ export async function noteGreeter({ kv, clock }: Parts, site: number, greeter: G
 }
 
 /** Returns what `noteGreeter` has found, by the numbers of the sites. */
-export async function readDuplicates({ kv, clock }: Parts, call: CallOptions) {
+export async function readDuplicates({ kv, clock }: Dependencies, call: CallOptions) {
   const all = await collectRecords(kv, greetersCodec, greetersRange, call);
   return new Map(all.map((each) => [each.site, duplicatesIn(each, clock.wallMs())]));
 }

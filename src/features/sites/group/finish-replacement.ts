@@ -15,7 +15,7 @@ import { isHome } from './site-list.ts';
 
 /** Does nothing unless the data key has been replaced. The call can be interrupted and repeated. */
 export async function finishReplacement(records: GroupRecords, options: CallOptions): Promise<void> {
-  const { kv, dataKey, log } = records.parts;
+  const { kv, dataKey, log } = records.deps;
   const replacement = await readReplacement(kv, options);
   if (replacement?.oldDataKey === undefined || dataKey === undefined) return;
   const group = (await records.read(options))?.record;
@@ -26,7 +26,7 @@ export async function finishReplacement(records: GroupRecords, options: CallOpti
   // A site that is not the home disables only its own copies of the keys. The home overwrites those copies once it has
   // the new root key too, and by then it has disabled the keys itself. A key that is enabled at the home later
   // therefore works at every site.
-  const catalog = ownsKeys ? keyCatalog(records.parts) : kv;
+  const catalog = ownsKeys ? keyCatalog(records.deps) : kv;
   for (const { accessKeyId } of keys) {
     await changeAccessKey(catalog, accessKeyId, { isDisabled: true }, options);
     log.warn('A full administrator is disabled, because the root key was replaced.', { accessKeyId });
@@ -37,7 +37,7 @@ export async function finishReplacement(records: GroupRecords, options: CallOpti
 
 /** From now on, this site talks only to sites that have the new root key, too. Open invitations end. */
 function bindGroupToRootKey(records: GroupRecords, options: CallOptions): Promise<void> {
-  const { secretAccessKey } = records.parts.account.current.key;
+  const { secretAccessKey } = records.deps.account.current.key;
   return records.change(({ group, secrets }) => {
     if (secrets.secretAccessKey === secretAccessKey) return group;
     const encryptedSecrets = records.encrypt({ ...secrets, secretAccessKey, isBoundToRootKey: true });
@@ -49,11 +49,11 @@ function bindGroupToRootKey(records: GroupRecords, options: CallOptions): Promis
  * Ends all sessions of roles by replacing their secrets. A thief could make up sessions with such a secret. No client
  * has it, so nothing else breaks.
  */
-async function endRoleSessions({ parts, box }: GroupRecords, options: CallOptions): Promise<void> {
-  const { kv, random } = parts;
+async function endRoleSessions({ deps, box }: GroupRecords, options: CallOptions): Promise<void> {
+  const { kv, random } = deps;
   for (const { accessKeyId: id } of await listAccessKeys(kv, options)) {
     if (!isRoleId(id)) continue;
     const encryptedSecret = box.encrypt(id, hex(random.bytes(20)), random);
-    await changeAccessKey(keyCatalog(parts), id, { encryptedSecret }, options);
+    await changeAccessKey(keyCatalog(deps), id, { encryptedSecret }, options);
   }
 }

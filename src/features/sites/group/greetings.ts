@@ -51,7 +51,7 @@ export type Contact = {
   readonly waitingSinceMs?: number | undefined;
 };
 
-export type GreetingParts = {
+export type GreetingDependencies = {
   readonly records: GroupRecords;
   readonly peers: Peers;
   /** Reads the addresses of all nodes of this site. */
@@ -70,7 +70,7 @@ const graceMs = 5_000;
 const missesUntilDown = 2;
 
 export class Greetings {
-  readonly #parts: GreetingParts;
+  readonly #deps: GreetingDependencies;
   readonly #stopping = new AbortController();
   /** The maps are keyed by the id of the site. */
   readonly #contacts = new Map<string, Contact>();
@@ -78,13 +78,13 @@ export class Greetings {
   readonly #running = new Map<string, Promise<void>>();
   #coordinatorId: string | undefined;
 
-  constructor(parts: GreetingParts) {
-    this.#parts = parts;
+  constructor(deps: GreetingDependencies) {
+    this.#deps = deps;
   }
 
   /** Call this in every round, so that a node which becomes the coordinator again greets with a new id. */
   followRole(): void {
-    const { isCoordinator, random } = this.#parts.records.parts;
+    const { isCoordinator, random } = this.#deps.records.deps;
     this.#coordinatorId = isCoordinator() ? (this.#coordinatorId ?? newId<string>(random)) : undefined;
   }
 
@@ -99,7 +99,7 @@ export class Greetings {
   judge(site: SiteEntry): Contact {
     const contact = this.contactWith(site);
     const { lastContactMs, misses = 0, waitingSinceMs } = contact;
-    const nowMs = this.#parts.records.parts.clock.monotonicMs();
+    const nowMs = this.#deps.records.deps.clock.monotonicMs();
     if (nowMs - (waitingSinceMs ?? nowMs) >= graceMs) {
       const silence = new CopysetError('site.unreachable', `There is no answer from site ${site.name}`, {
         details: { site: site.name },
@@ -151,7 +151,7 @@ export class Greetings {
   }
 
   async answer(request: Greeting, peer: Peer, options: CallOptions): Promise<GreetingAnswer> {
-    const { records, wake } = this.#parts;
+    const { records, wake } = this.#deps;
     const before = await records.require(options);
     const id = idOfCaller(before.group, peer);
     if (id !== request.site.id) throw new CopysetError('site.refused', 'The greeting names another site than its key');
@@ -159,7 +159,7 @@ export class Greetings {
     if (isMember && isLater(request.term, termOf(before.group)) && (await adoptTerm(records, request.term, options)))
       wake();
     const reported = { addresses: request.addresses, formatLevel: request.site.formatLevel };
-    const own = { formatLevel: await readSiteSupport(records.parts.kv, options) };
+    const own = { formatLevel: await readSiteSupport(records.deps.kv, options) };
     await records.change(({ group }) => {
       if (!isHome(group)) return isMember ? withSite(group, id, reported) : group;
       // A site that the home does not know has joined before the home was restored.
@@ -177,8 +177,8 @@ export class Greetings {
     const isBehind = id === group.home && request.nonce !== position.record.latest.nonce;
     if (isBehind || (isHome(group) && !equalBytes(stored.value, before.stored.value))) wake();
     const isRemoved = group.sites.some((site) => site.id === id && site.isRemoved === true);
-    const wallMs = Math.round(records.parts.clock.wallMs());
-    const formatLevel = await readFormatLevel(records.parts.kv, options);
+    const wallMs = Math.round(records.deps.clock.wallMs());
+    const formatLevel = await readFormatLevel(records.deps.kv, options);
     return {
       wallMs,
       position: position.record,
@@ -193,7 +193,7 @@ export class Greetings {
   /** A site whose catalog is full must still answer greetings. */
   async #noteGreeter({ coordinator: id, addresses: [address] }: Greeting, { number }: Peer, options: CallOptions) {
     const greeter = id === undefined ? undefined : { id, address };
-    return (await noteGreeter(this.#parts.records.parts, number, greeter, options).catch(throwIfBug)) ?? undefined;
+    return (await noteGreeter(this.#deps.records.deps, number, greeter, options).catch(throwIfBug)) ?? undefined;
   }
 
   /**
@@ -201,8 +201,8 @@ export class Greetings {
    * at the first attempt.
    */
   async answerCopy(request: PageRequest, peer: Peer, options: CallOptions): Promise<Page> {
-    const { records } = this.#parts;
-    const { kv, clock } = records.parts;
+    const { records } = this.#deps;
+    const { kv, clock } = records.deps;
     const { group } = await records.require(options);
     const caller = peersOf(group).find(({ id }) => id === idOfCaller(group, peer));
     if (caller !== undefined && isHome(group) && !isOfTerm(group, request.latest)) {
@@ -219,7 +219,7 @@ export class Greetings {
   }
 
   async #run(site: SiteEntry, mustCopy: boolean): Promise<void> {
-    const { clock, log, isCoordinator } = this.#parts.records.parts;
+    const { clock, log, isCoordinator } = this.#deps.records.deps;
     const { signal } = this.#stopping;
     const startedAtMs = clock.wallMs();
     const note = (change: Contact) => this.#contacts.set(site.id, { ...this.contactWith(site), ...change });
@@ -261,16 +261,16 @@ export class Greetings {
   }
 
   async #ask(site: SiteEntry, leaving: Pick<Greeting, 'isLeaving' | 'isForced'>, options: CallOptions) {
-    const { records, peers, readAddresses } = this.#parts;
-    const { clock } = records.parts;
+    const { records, peers, readAddresses } = this.#deps;
+    const { clock } = records.deps;
     const { group, position } = await records.require(options);
     const addresses = await readAddresses(options);
     const request = {
-      site: { ...selfOf(group), addresses, formatLevel: await readSiteSupport(records.parts.kv, options) },
+      site: { ...selfOf(group), addresses, formatLevel: await readSiteSupport(records.deps.kv, options) },
       addresses,
       nonce: position.record.latest.nonce,
       ...leaving,
-      coordinator: records.parts.isCoordinator() ? this.#coordinatorId : undefined,
+      coordinator: records.deps.isCoordinator() ? this.#coordinatorId : undefined,
       term: termOf(group),
     };
     const signal = anySignal(options.signal, this.#stopping.signal);
@@ -284,8 +284,8 @@ export class Greetings {
 
   /** Acts on the answer to a greeting. */
   async #follow(site: SiteEntry, answer: GreetingAnswer, options: CallOptions): Promise<void> {
-    const { records, peers, wake } = this.#parts;
-    const { kv, log } = records.parts;
+    const { records, peers, wake } = this.#deps;
+    const { kv, log } = records.deps;
     const isNews = isLater(answer.term, termOf((await records.require(options)).group));
     if (isNews && (await adoptTerm(records, answer.term, options))) wake();
     const { group, position } = await records.require(options);
@@ -294,7 +294,7 @@ export class Greetings {
     if (answer.isRemoved === true) {
       if (isLater(termOf(group), answer.term)) throw splitError(site);
       await records.change((state) => withoutSite(state.group, group.self), options);
-      await this.#parts.onRemoved(options);
+      await this.#deps.onRemoved(options);
       log.warn('This site was removed from its group. Run `copyset site leave` to make it independent.');
     } else if (site.id === group.home && latest.nonce !== position.record.copied?.nonce) {
       await copyFromHome(records, source, options);
@@ -315,7 +315,7 @@ export class Greetings {
    */
   async #followLevel({ formatLevel = 0 }: GreetingAnswer, options: CallOptions): Promise<void> {
     if (formatLevel > supportedFormatLevel) return;
-    await raiseFormatLevel(this.#parts.records.parts.kv, formatLevel, { ...options, ignoresSites: true }).catch(
+    await raiseFormatLevel(this.#deps.records.deps.kv, formatLevel, { ...options, ignoresSites: true }).catch(
       (error: unknown) => {
         if (!isCopysetError(error, 'precondition_failed', 'conflict')) throw error;
       },

@@ -20,13 +20,13 @@ import type { Commit } from '../../../store/kv/kv.ts';
 import { countChange, readPosition } from './history.ts';
 import { assertGroupChange } from './invariants.ts';
 import type { OpenGroup } from './pair-keys.ts';
-import type { GroupParts } from './parts.ts';
+import type { GroupDependencies } from './parts.ts';
 import { isHome } from './site-list.ts';
 
 export type GroupState = OpenGroup & { readonly stored: Stored<GroupRecord>; readonly position: Stored<GroupPosition> };
 
 export class GroupRecords {
-  readonly parts: GroupParts;
+  readonly deps: GroupDependencies;
   #latest: OpenGroup | undefined;
   #startedReads = 0;
   /**
@@ -35,8 +35,8 @@ export class GroupRecords {
    */
   #latestRead = 0;
 
-  constructor(parts: GroupParts) {
-    this.parts = parts;
+  constructor(deps: GroupDependencies) {
+    this.deps = deps;
   }
 
   /** The result of the latest read. It is undefined if this site is in no group, or cannot decrypt the secrets. */
@@ -45,7 +45,7 @@ export class GroupRecords {
   }
 
   get dataKey(): Uint8Array {
-    if (this.parts.dataKey !== undefined) return this.parts.dataKey;
+    if (this.deps.dataKey !== undefined) return this.deps.dataKey;
     throw new CopysetError(
       'precondition_failed',
       'This site runs with another root key than before, so it cannot decrypt its secrets or work with other sites. ' +
@@ -55,16 +55,16 @@ export class GroupRecords {
 
   /** Encrypts and decrypts the secrets of access keys. */
   get box(): SecretBox {
-    return new SecretBox({ dataKey: this.dataKey, rootSecret: this.parts.account.current.key.secretAccessKey });
+    return new SecretBox({ dataKey: this.dataKey, rootSecret: this.deps.account.current.key.secretAccessKey });
   }
 
   /** Reads the record from the catalog. Resolves with undefined if this site is in no group. */
   async read(options: CallOptions): Promise<Stored<GroupRecord> | undefined> {
     const read = ++this.#startedReads;
-    const stored = await readRecord(this.parts.kv, groupCodec, groupKey, options);
+    const stored = await readRecord(this.deps.kv, groupCodec, groupKey, options);
     if (read > this.#latestRead) {
       this.#latestRead = read;
-      this.#latest = stored && this.parts.dataKey && this.#open(stored.record);
+      this.#latest = stored && this.deps.dataKey && this.#open(stored.record);
     }
     return stored;
   }
@@ -72,7 +72,7 @@ export class GroupRecords {
   /** Reads the record and the position. Rejects with `precondition_failed` if this site is in no group. */
   async require(options: CallOptions): Promise<GroupState> {
     // The position is read first, so that the record is at least as new as the position claims.
-    const position = await readPosition(this.parts.kv, options);
+    const position = await readPosition(this.deps.kv, options);
     const stored = await this.read(options);
     if (stored === undefined || position === undefined) throw noGroup();
     return { ...this.#open(stored.record), stored, position };
@@ -84,12 +84,12 @@ export class GroupRecords {
       const state = await this.require(options);
       return { commit: this.#commitOf(state, edit(state)), value: undefined };
     };
-    await transact(this.parts.kv, attempt, options);
+    await transact(this.deps.kv, attempt, options);
     await this.read(options);
   }
 
   encrypt(secrets: GroupSecrets): Uint8Array {
-    return encrypt(this.dataKey, { text: groupSecretsCodec.encode(secrets), label, random: this.parts.random });
+    return encrypt(this.dataKey, { text: groupSecretsCodec.encode(secrets), label, random: this.deps.random });
   }
 
   #commitOf({ stored, position }: GroupState, group: GroupRecord): Commit {
@@ -99,7 +99,7 @@ export class GroupRecords {
     const commit = { expect: [unchanged(stored)], put: [{ key: groupKey, value }] };
     const listOf = ({ sites }: GroupRecord) => Buffer.concat(sites.map((site) => siteEntryCodec.encode(site)));
     const isCounted = isHome(group) && !listOf(group).equals(listOf(stored.record));
-    return isCounted ? countChange(this.parts, commit, { group, position }) : commit;
+    return isCounted ? countChange(this.deps, commit, { group, position }) : commit;
   }
 
   /** Unchanged secrets stay the same object, because pair-keys.ts keeps the derived keys with it. */

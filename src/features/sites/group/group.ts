@@ -31,7 +31,7 @@ import { SiteListener } from './listener.ts';
 import { copying, greeting, handingOver, joining } from './messages.ts';
 import { answerHandOver, noteFormerHome, type TakeOverInput, takeOver } from './move-home.ts';
 import { findCaller, findRoute } from './pair-keys.ts';
-import type { Dependents, GroupParts, OtherCallers } from './parts.ts';
+import type { Dependents, GroupDependencies, OtherCallers } from './parts.ts';
 import { findUnconfirmed, followRevocations, revokeHere } from './revocations.ts';
 import { forcedOutOf, homeOf, isHome, membersOf, partnerOf, peersOf, removedError } from './site-list.ts';
 import { connectToPeers, type PeerClient } from './wire/connect.ts';
@@ -63,11 +63,11 @@ export class Group {
   #rounds = 0;
   #failure: string | undefined;
 
-  constructor(parts: GroupParts, others: OtherCallers, dependents: Dependents) {
+  constructor(deps: GroupDependencies, others: OtherCallers, dependents: Dependents) {
     this.#others = others;
     this.#dependents = dependents;
-    const { clock, log, blockThreads, blockMemory, blockAnswerBytes } = parts;
-    const records = new GroupRecords(parts);
+    const { clock, log, blockThreads, blockMemory, blockAnswerBytes } = deps;
+    const records = new GroupRecords(deps);
     const limitOf = (name: string) => records.latest?.group.limits.find(({ site }) => site === name)?.bytesPerSecond;
     const peers = connectToPeers({
       clock,
@@ -83,8 +83,8 @@ export class Group {
         clock,
         log,
         limitOf,
-        auditing: records.parts.auditing,
-        whyUnfit: parts.whyUnfit,
+        auditing: records.deps.auditing,
+        whyUnfit: deps.whyUnfit,
         methods: this.#methods,
         blockMethods: this.#blockMethods,
         blockThreads,
@@ -102,7 +102,7 @@ export class Group {
       wake: () => this.wake(),
       onRemoved: dependents.followGroup,
     });
-    const catalog = keyCatalog(parts);
+    const catalog = keyCatalog(deps);
     const commit: Kv['commit'] = (change, options) => catalog.commit(change, options).finally(() => this.wake());
     this.#records = records;
     this.#listener = listener;
@@ -132,7 +132,7 @@ export class Group {
     await finishReplacement(records, options);
     await this.#locked(() => this.#followRecord(options), options);
     await this.#greetAll(options);
-    this.#job = records.parts.runner.every(
+    this.#job = records.deps.runner.every(
       'group',
       { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true },
       (call) => this.#round(call),
@@ -164,7 +164,7 @@ export class Group {
   /** Waits a moment until the other nodes listen too, because a load balancer may lead a caller to any of them. */
   async #waitForAllNodes(options: CallOptions): Promise<void> {
     for (let waitedMs = 0; waitedMs < courtesyMs && !(await this.#listener.hasAllNodes(options)); waitedMs += pollMs)
-      await this.#records.parts.clock.sleep(pollMs, options);
+      await this.#records.deps.clock.sleep(pollMs, options);
   }
 
   readAddresses(options: CallOptions): Promise<string[]> {
@@ -203,8 +203,8 @@ export class Group {
   async status(options: CallOptions = {}): Promise<GroupStatus | undefined> {
     const group = (await this.#records.read(options))?.record;
     if (group === undefined) return undefined;
-    const duplicates = await readDuplicates(this.#records.parts, options);
-    const facts = { nowMs: this.#records.parts.clock.wallMs(), ownFailure: this.#failure, duplicates };
+    const duplicates = await readDuplicates(this.#records.deps, options);
+    const facts = { nowMs: this.#records.deps.clock.wallMs(), ownFailure: this.#failure, duplicates };
     const described = describeGroup(group, { ...facts, contactWith: (site) => this.#greetings.judge(site) });
     return { ...described, ...(await this.#dependents.activeSite(options)) };
   }
@@ -214,7 +214,7 @@ export class Group {
     const group = (await this.#records.read(options))?.record;
     if (group === undefined) return;
     const probes = Promise.all(peersOf(group).map((site) => this.#greetings.probe(site)));
-    await settlesWithin(probes, probeMs, { ...options, clock: this.#records.parts.clock });
+    await settlesWithin(probes, probeMs, { ...options, clock: this.#records.deps.clock });
   }
 
   /** Makes this site the group's home. `GroupService.takeOverGroup` has the details. */
@@ -237,7 +237,7 @@ export class Group {
 
   async hasChanged(accessKeyId: string, options: CallOptions): Promise<boolean> {
     const group = (await this.#records.read(options))?.record;
-    return group !== undefined && (await readKeyChanges(this.#records.parts.kv, group.id, options)).has(accessKeyId);
+    return group !== undefined && (await readKeyChanges(this.#records.deps.kv, group.id, options)).has(accessKeyId);
   }
 
   async findUnconfirmed(accessKeyId: string | undefined, options: CallOptions): Promise<string[]> {
@@ -260,8 +260,8 @@ export class Group {
     inviteSite: async (input, options = {}) => {
       if (input.replace === true && input.force !== true)
         await refuseReplacement(this.#departures, input.name, options);
-      const parts = { records: this.#records, listener: this.#listener };
-      const invitation = await this.#locked(() => invite(parts, input, options), options);
+      const deps = { records: this.#records, listener: this.#listener };
+      const invitation = await this.#locked(() => invite(deps, input, options), options);
       await this.#waitForAllNodes(options);
       return invitation;
     },
@@ -280,7 +280,7 @@ export class Group {
     limitSite: ({ name, bytesPerSecond }, options = {}) =>
       this.#change((group) => withLimit(group, name, bytesPerSecond), options),
     protectSites: (change, options = {}) => {
-      const { clock, arbiter } = this.#records.parts;
+      const { clock, arbiter } = this.#records.deps;
       const facts = { nowMs: clock.wallMs(), hasArbiter: arbiter !== undefined };
       return this.#change((group) => withPair(group, change, facts), options);
     },
@@ -297,11 +297,11 @@ export class Group {
   async #join(text: string, options: CallOptions): Promise<JoinedGroup> {
     const records = this.#records;
     const listener = this.#listener;
-    const { account } = records.parts;
+    const { account } = records.deps;
     const { key } = account.current;
     await this.#locked(async () => {
       await join({ records, listener }, parseInvitation(text), options);
-      await followAccount(records.parts, (await records.require(options)).secrets, options);
+      await followAccount(records.deps, (await records.require(options)).secrets, options);
     }, options);
     // The other nodes of this site listen after they have switched to the group's root key.
     await this.#waitForAllNodes(options);
@@ -316,7 +316,7 @@ export class Group {
    * they have copied the list of sites from the home.
    */
   async #waitUntilKnown(options: CallOptions): Promise<void> {
-    const { clock } = this.#records.parts;
+    const { clock } = this.#records.deps;
     for (const startedAtMs = clock.monotonicMs(); clock.monotonicMs() - startedAtMs < courtesyMs;) {
       await this.#greetAll(options);
       const { group, position } = await this.#records.require(options);
@@ -329,7 +329,7 @@ export class Group {
   }
 
   async #leave(force: boolean | undefined, options: CallOptions) {
-    const { kv, clock } = this.#records.parts;
+    const { kv, clock } = this.#records.deps;
     let isHomeInformed: boolean | undefined;
     for (;;) {
       const stored = await this.#records.read(options);
@@ -366,7 +366,7 @@ export class Group {
   async #round(options: CallOptions): Promise<void> {
     await this.#locked(() => this.#followRecord(options), options);
     this.#greetings.followRole();
-    const isDue = this.#rounds++ % roundsPerIdleGreeting === 0 || this.#records.parts.isCoordinator();
+    const isDue = this.#rounds++ % roundsPerIdleGreeting === 0 || this.#records.deps.isCoordinator();
     const group = this.#records.latest?.group;
     // A site that does not answer must not delay the greetings of the others.
     for (const site of group && isDue ? peersOf(group) : []) void this.#greetings.greet(site);
@@ -382,7 +382,7 @@ export class Group {
       if (now && now.home !== group.home && !isHome(now)) await this.#greetings.greetAgain(homeOf(now), {});
     };
     const all = Promise.all(peersOf(group).map(greet));
-    await settlesWithin(all, courtesyMs, { ...options, clock: this.#records.parts.clock });
+    await settlesWithin(all, courtesyMs, { ...options, clock: this.#records.deps.clock });
   }
 
   /** Makes this node's account and listener fit the record. What it cannot do becomes a problem in `status`. */
@@ -398,16 +398,16 @@ export class Group {
     if (group !== undefined) {
       await records
         .require(options)
-        .then(({ secrets }) => followAccount(records.parts, secrets, options))
+        .then(({ secrets }) => followAccount(records.deps, secrets, options))
         .catch(note);
     }
     await this.#listener
       .open(options)
-      .then(() => (records.parts.isCoordinator() ? this.#listener.publish(options) : undefined))
+      .then(() => (records.deps.isCoordinator() ? this.#listener.publish(options) : undefined))
       .catch(note);
     const [error] = failures;
     if (error !== undefined && error.message !== this.#failure && options.signal?.aborted !== true)
-      records.parts.log.warn('This node cannot do its part in the group of sites.', { error });
+      records.deps.log.warn('This node cannot do its part in the group of sites.', { error });
     this.#failure = error?.message;
   }
 

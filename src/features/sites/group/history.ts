@@ -26,10 +26,10 @@ import {
 import { absent, asRead, collectRecords, maxAttempts, readRecord, type Stored } from '../../../store/catalog/stored.ts';
 import { type Commit, type Kv, type Put, withCommit } from '../../../store/kv/kv.ts';
 import { latestStamps } from './merge-keys.ts';
-import type { GroupParts } from './parts.ts';
+import type { GroupDependencies } from './parts.ts';
 import { isHome, requireHome } from './site-list.ts';
 
-type HistoryParts = Pick<GroupParts, 'kv' | 'clock' | 'random'>;
+type HistoryDependencies = Pick<GroupDependencies, 'kv' | 'clock' | 'random'>;
 
 const keptChanges = 10_000;
 /** The number of operations that `countChange` adds to a commit. */
@@ -61,7 +61,7 @@ export function isOfTerm({ home, epoch }: GroupRecord, change: GroupChange): boo
  * positions mention, even if the clock was set back.
  */
 export function nextStamp(
-  { clock }: HistoryParts,
+  { clock }: HistoryDependencies,
   { self }: GroupRecord,
   positions: readonly (GroupPosition | undefined)[],
 ): KeyStamp {
@@ -74,15 +74,15 @@ export function nextStamp(
  * Adds the operations that make `commit` the home's next change: it updates the position, records the change in the
  * history, and deletes the oldest record.
  */
-export function countChange(parts: HistoryParts, commit: Commit, change: NewChange): Commit {
+export function countChange(deps: HistoryDependencies, commit: Commit, change: NewChange): Commit {
   const { group, position, accessKeyIds, taken } = change;
   const before = position?.record;
   const { home, epoch } = group;
   // A taken change from this home's own term is one that it has forgotten in a restore. The counter continues after it.
   const recovered = taken && isOfTerm(group, taken.latest) ? taken.latest : undefined;
   const counter = Math.max(before?.latest.counter ?? 0, recovered?.counter ?? 0) + 1;
-  const { atMs = nextStamp(parts, group, [before, taken]).atMs } = change;
-  const latest = { counter, nonce: newId(parts.random), atMs, home, epoch };
+  const { atMs = nextStamp(deps, group, [before, taken]).atMs } = change;
+  const latest = { counter, nonce: newId(deps.random), atMs, home, epoch };
   assert(!isHome(group) || isAfterOwnStamp(before, { home, atMs }), "a home's next change is later than its own stamp");
   // A new stamp in `seen` claims that this site has all earlier changes of this home, which is false after a restore.
   // The stamp is therefore added only when a change of keys needs it, and not for a change of the site list.
@@ -140,8 +140,8 @@ export async function readKeyChanges(kv: Kv, groupId: string, options: CallOptio
  * Returns the catalog through which access keys must be changed. Its commits may only write access keys. At the home of
  * a group they count as changes, and at other sites of a group they reject with `site.not_home`.
  */
-export function keyCatalog(parts: HistoryParts): Kv {
-  const { kv } = parts;
+export function keyCatalog(deps: HistoryDependencies): Kv {
+  const { kv } = deps;
   const counted = async (commit: Commit, options: CallOptions): Promise<Commit> => {
     const position = await readPosition(kv, options);
     const group = (await readRecord(kv, groupCodec, groupKey, options))?.record;
@@ -149,14 +149,14 @@ export function keyCatalog(parts: HistoryParts): Kv {
     requireHome(group, 'Changing access keys');
     const keys = [...(commit.put ?? []).map(({ key }) => key), ...(commit.delete ?? [])];
     const accessKeyIds = keys.map((key) => fromUtf8(key.subarray(1)) ?? '');
-    const stamp = nextStamp(parts, group, [position?.record]);
+    const stamp = nextStamp(deps, group, [position?.record]);
     const stamped = async ({ key, value }: Put): Promise<Put> => {
       const stored = await readRecord(kv, accessKeyCodec, key, options);
       const created = stored === undefined ? stamp : stored.record.created;
       return { key, value: accessKeyCodec.encode({ ...accessKeyCodec.decode(value), created, changed: stamp }) };
     };
     const put = await Promise.all((commit.put ?? []).map(stamped));
-    return countChange(parts, { ...commit, put }, { group, position, accessKeyIds, atMs: stamp.atMs });
+    return countChange(deps, { ...commit, put }, { group, position, accessKeyIds, atMs: stamp.atMs });
   };
   const commit: Kv['commit'] = async (change, options = {}) => {
     for (let tries = 0; tries < maxAttempts; tries++) {

@@ -40,7 +40,7 @@ export async function invite(
   input: InviteInput,
   options: CallOptions,
 ): Promise<SiteInvitation> {
-  const { clock, random } = records.parts;
+  const { clock, random } = records.deps;
   for (const name of [input.name, input.as ?? defaultHomeName]) checkName(name);
   const nowMs = Math.round(clock.wallMs());
   const entry = { id: newId(random), name: input.name, expiresAtMs: nowMs + validForMs };
@@ -54,7 +54,7 @@ export async function invite(
   };
   const existing = (await records.read(options))?.record;
   const checked = withInvitation(existing ?? newGroup(records, input.as ?? defaultHomeName));
-  await refuseRootKeyReplacement(records.parts, options);
+  await refuseRootKeyReplacement(records.deps, options);
   const own = await listener.open(options);
   if (existing === undefined) await found(records, checked, options);
   else await records.change(({ group }) => withInvitation(group), options);
@@ -88,7 +88,7 @@ function checkInvitation(group: GroupRecord, { name, as, replace }: InviteInput)
 }
 
 function newGroup(records: GroupRecords, name: string): GroupRecord {
-  const { random, clock, account } = records.parts;
+  const { random, clock, account } = records.deps;
   const siteSecret = hex(random.bytes(32));
   const joinedAtMs = Math.round(clock.wallMs());
   const publicKey = publicKeyOf(siteSecret);
@@ -106,10 +106,10 @@ function newGroup(records: GroupRecords, name: string): GroupRecord {
   };
 }
 
-async function found({ parts }: GroupRecords, group: GroupRecord, options: CallOptions): Promise<void> {
+async function found({ deps }: GroupRecords, group: GroupRecord, options: CallOptions): Promise<void> {
   const commit = { expect: [absent(groupKey)], put: [{ key: groupKey, value: groupCodec.encode(group) }] };
-  const counted = countChange(parts, commit, { group, position: undefined });
-  if ((await parts.kv.commit(counted, options)).committed) return;
+  const counted = countChange(deps, commit, { group, position: undefined });
+  if ((await deps.kv.commit(counted, options)).committed) return;
   throw new CopysetError('conflict', 'Another command has just made this site part of a group. Try again');
 }
 
@@ -120,7 +120,7 @@ export async function answerJoin(
   peer: Peer,
   options: CallOptions,
 ): Promise<Welcome> {
-  const { kv, clock, random, account, log } = records.parts;
+  const { kv, clock, random, account, log } = records.deps;
   const support = { formatLevel: await readSiteSupport(kv, options) };
   const admit = (group: GroupRecord) =>
     withNewSite(withSite(group, group.self, support), { peer, request, random, nowMs: Math.round(clock.wallMs()) });
@@ -200,7 +200,7 @@ function withNewSite(group: GroupRecord, { peer, request, random, nowMs }: Admis
 
 /** Returns the offered keys that the group neither has nor has revoked. Rejects if their user names are taken. */
 async function findNewKeys(
-  { parts: { kv } }: GroupRecords,
+  { deps: { kv } }: GroupRecords,
   { groupId, offered }: { readonly groupId: string; readonly offered: readonly SharedKey[] },
   options: CallOptions,
 ): Promise<readonly SharedKey[]> {
@@ -228,13 +228,13 @@ async function findNewKeys(
   );
 }
 
-async function addKeys({ parts, box }: GroupRecords, keys: readonly SharedKey[], options: CallOptions): Promise<void> {
-  const kv = keyCatalog(parts);
+async function addKeys({ deps, box }: GroupRecords, keys: readonly SharedKey[], options: CallOptions): Promise<void> {
+  const kv = keyCatalog(deps);
   for (const { record, secret } of keys) {
     const key = accessKeyKey(record.accessKeyId);
     const value = accessKeyCodec.encode({
       ...record,
-      encryptedSecret: box.encrypt(record.accessKeyId, secret, parts.random),
+      encryptedSecret: box.encrypt(record.accessKeyId, secret, deps.random),
     });
     await kv.commit({ expect: [absent(key)], put: [{ key, value }] }, options);
   }

@@ -61,10 +61,10 @@ export async function join(
         'command at the site that should join, or leave the group first with `copyset site leave`',
     );
   }
-  await refuseRootKeyReplacement(records.parts, options);
+  await refuseRootKeyReplacement(records.deps, options);
   const keys = await readOwnKeys(records, options);
   const siteSecret = hex(deriveKey(hex(records.dataKey), `copyset site secret v1 ${invitation.id}`));
-  const formatLevel = await readSiteSupport(records.parts.kv, options);
+  const formatLevel = await readSiteSupport(records.deps.kv, options);
   const request = { siteId, keys, publicKey: publicKeyOf(siteSecret), formatLevel };
   const terms = await callHome(records, invitation, { ...request, addresses: [], onlyChecks: true }, options);
   await checkCompatible(records, { terms, keys, home: invitation.home }, options);
@@ -78,8 +78,8 @@ export async function join(
  * Returns the keys that this site brings into the group. Keys that it has copied from an earlier group are left out,
  * because that group may have revoked them since.
  */
-async function readOwnKeys({ parts, box }: GroupRecords, options: CallOptions): Promise<SharedKey[]> {
-  const own = (await listAccessKeys(parts.kv, options)).filter(({ isCopy }) => isCopy !== true);
+async function readOwnKeys({ deps, box }: GroupRecords, options: CallOptions): Promise<SharedKey[]> {
+  const own = (await listAccessKeys(deps.kv, options)).filter(({ isCopy }) => isCopy !== true);
   const keys = own.flatMap((record) => shareKey(box, record) ?? []);
   const request = { siteId: '', addresses: [], keys, publicKey: new Uint8Array() };
   if (joining.request.encode(request).byteLength < maxMessageBytes / 2) return keys;
@@ -91,7 +91,7 @@ async function readOwnKeys({ parts, box }: GroupRecords, options: CallOptions): 
 }
 
 async function callHome(
-  { parts: { clock, log } }: GroupRecords,
+  { deps: { clock, log } }: GroupRecords,
   { groupId, id, key, home, addresses }: Invitation,
   request: JoinRequest,
   options: CallOptions,
@@ -124,8 +124,8 @@ async function callHome(
 
 type Offer = { readonly terms: Welcome; readonly keys: readonly SharedKey[]; readonly home: string };
 
-async function checkCompatible({ parts }: GroupRecords, { terms, keys, home }: Offer, options: CallOptions) {
-  const { kv, account } = parts;
+async function checkCompatible({ deps }: GroupRecords, { terms, keys, home }: Offer, options: CallOptions) {
+  const { kv, account } = deps;
   const refuse = (message: string) => new CopysetError('site.refused', message);
   const { formatLevel = 0 } = (await readStore(kv, options)).record;
   requireSiteSupport(terms.sites, formatLevel);
@@ -172,7 +172,7 @@ type Joined = {
 
 async function storeGroup(records: GroupRecords, joined: Joined, options: CallOptions) {
   const { groupId, siteId, siteSecret, welcome } = joined;
-  const { kv } = records.parts;
+  const { kv } = records.deps;
   const { home, sites, admissionKey, latest, accountId, accessKeyId, isBoundToRootKey } = welcome;
   const secretAccessKey = present(welcome.secretAccessKey, "the group's root key");
   const encryptedSecrets = records.encrypt({

@@ -22,7 +22,7 @@ export class SiteListener {
 
   /** Starts to listen if necessary, and returns the address that other sites call. */
   async open(options: CallOptions): Promise<string> {
-    const { kv, node = '' } = this.#records.parts;
+    const { kv, node = '' } = this.#records.deps;
     using _ = await this.#lock.acquire(1, options);
     this.#open ??= await this.#start(options);
     const { listening, address } = this.#open;
@@ -42,7 +42,7 @@ export class SiteListener {
 
   /** Returns the addresses of all nodes that have listened and were not forgotten, including those that are down. */
   async readAddresses(options: CallOptions): Promise<string[]> {
-    const { node = '', nodes } = this.#records.parts;
+    const { node = '', nodes } = this.#records.deps;
     const names = new Set([node, ...nodes().map(({ name }) => name)]);
     const all = await this.#readAll(options);
     return [...new Set(all.filter((each) => names.has(each.node)).map(({ address }) => address))];
@@ -51,7 +51,7 @@ export class SiteListener {
   /** Whether every node that is up has listened for other sites. */
   async hasAllNodes(options: CallOptions): Promise<boolean> {
     const known = new Set((await this.#readAll(options)).map(({ node }) => node));
-    return this.#records.parts.nodes().every(({ name, isLive }) => !isLive || known.has(name));
+    return this.#records.deps.nodes().every(({ name, isLive }) => !isLive || known.has(name));
   }
 
   /** Writes the addresses into this site's own entry in the list of sites. */
@@ -63,7 +63,7 @@ export class SiteListener {
   }
 
   async #start(options: CallOptions) {
-    const { findAddresses, node = '', log } = this.#records.parts;
+    const { findAddresses, node = '', log } = this.#records.deps;
     const { listen, address } = await findAddresses(options);
     const all = listen.port === 0 ? await this.#readAll(options) : [];
     // After `catalog migrate`, a node takes over the port of the store that it was before.
@@ -77,6 +77,6 @@ export class SiteListener {
   }
 
   #readAll(options: CallOptions) {
-    return collectRecords(this.#records.parts.kv, siteListenerCodec, siteListenerRange, options);
+    return collectRecords(this.#records.deps.kv, siteListenerCodec, siteListenerRange, options);
   }
 }

@@ -22,7 +22,7 @@ import { idOfCaller } from './pair-keys.ts';
 import { homeOf, isHome, peersOf, removedError } from './site-list.ts';
 import { adoptTerm, termOf } from './term.ts';
 
-export type MoveParts = { readonly records: GroupRecords; readonly greetings: Greetings; readonly peers: Peers };
+export type MoveDependencies = { readonly records: GroupRecords; readonly greetings: Greetings; readonly peers: Peers };
 export type TakeOverInput = {
   readonly force?: boolean | undefined;
   readonly dryRun?: boolean | undefined;
@@ -35,12 +35,16 @@ const patienceMs = 5_000;
 /** An attempt is repeated if the home has changed something in between, or has moved. */
 const maxAttempts = 10;
 
-export async function takeOver(parts: MoveParts, input: TakeOverInput, options: CallOptions): Promise<GroupTakeOver> {
-  const { records } = parts;
+export async function takeOver(
+  deps: MoveDependencies,
+  input: TakeOverInput,
+  options: CallOptions,
+): Promise<GroupTakeOver> {
+  const { records } = deps;
   const first = homeOf((await records.require(options)).group);
   for (let attempt = 0; attempt < maxAttempts; attempt++) {
     const asked = homeOf((await records.require(options)).group);
-    const silent = await greetSites(parts, peersOf((await records.require(options)).group), options);
+    const silent = await greetSites(deps, peersOf((await records.require(options)).group), options);
     const { group, position } = await records.require(options);
     const home = homeOf(group);
     const self = selfOf(group);
@@ -52,13 +56,13 @@ export async function takeOver(parts: MoveParts, input: TakeOverInput, options: 
     if (input.dryRun === true) return move;
     if (move.kind === 'forced' && input.force !== true) throw needsForce(home);
     const term = { epoch: group.epoch + 1, home: self };
-    const isReturn = parts.greetings.contactWith(home).formerHome === self.name;
+    const isReturn = deps.greetings.contactWith(home).formerHome === self.name;
     const request = { epoch: term.epoch, nonce: position.record.copied?.nonce };
-    if (move.kind === 'planned' && !(await askToHandOver(parts, home, request, options))) continue;
+    if (move.kind === 'planned' && !(await askToHandOver(deps, home, request, options))) continue;
     await adoptTerm(records, term, options);
     if (input.isTemporary === true && !isReturn) await noteFormerHome(records, home.name, options);
     const answering = peersOf(group).filter(({ id }) => !silent.has(id));
-    await greetSites(parts, answering, options);
+    await greetSites(deps, answering, options);
     const winner = homeOf((await records.require(options)).group);
     if (winner.id === self.id) return move;
     throw new CopysetError('conflict', `Site ${winner.name} took over at the same time, and is the group's home now`);
@@ -87,8 +91,13 @@ export async function answerHandOver(records: GroupRecords, request: HandOver, p
 }
 
 /** Resolves with false if the attempt must be repeated. The next greeting then shows whether the home has agreed. */
-async function askToHandOver({ records, peers }: MoveParts, home: SiteEntry, request: HandOver, options: CallOptions) {
-  using limit = deadline(records.parts.clock, patienceMs, `the call of site ${home.name}`, options);
+async function askToHandOver(
+  { records, peers }: MoveDependencies,
+  home: SiteEntry,
+  request: HandOver,
+  options: CallOptions,
+) {
+  using limit = deadline(records.deps.clock, patienceMs, `the call of site ${home.name}`, options);
   try {
     const term = await ask({ peers, site: home.name }, handingOver, request, limit);
     return term.home.id === (await records.require(options)).group.self;
@@ -100,10 +109,10 @@ async function askToHandOver({ records, peers }: MoveParts, home: SiteEntry, req
 }
 
 /** Greets the sites and acts on their answers. Returns the ids of those that did not answer in time. */
-async function greetSites({ records, greetings }: MoveParts, sites: readonly SiteEntry[], options: CallOptions) {
+async function greetSites({ records, greetings }: MoveDependencies, sites: readonly SiteEntry[], options: CallOptions) {
   const before = sites.map((site) => greetings.contactWith(site).answers);
   const all = Promise.all(sites.map((site) => greetings.greetAgain(site, {})));
-  await settlesWithin(all, patienceMs, { ...options, clock: records.parts.clock });
+  await settlesWithin(all, patienceMs, { ...options, clock: records.deps.clock });
   const isSilent = (site: SiteEntry, at: number) => {
     const { answers, failure } = greetings.contactWith(site);
     return answers === before[at] || failure !== undefined;

@@ -39,7 +39,7 @@ export type OtherCallers = {
 /** The replicated buckets of this site, which depend on the list of sites. */
 export type Dependents = Pick<Replication, 'lossesWithout' | 'survey' | 'followGroup' | 'activeSite' | 'confirmKeys'>;
 
-export type GroupParts = {
+export type GroupDependencies = {
   readonly kv: Kv;
   /** Its wall clock must be the system time, because sites compare their clocks. */
   readonly clock: Clock;

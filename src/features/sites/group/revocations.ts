@@ -37,7 +37,7 @@ export async function revokeHere(
   { accessKeyId, isRemoval }: Pick<Revocation, 'accessKeyId' | 'isRemoval'>,
   options: CallOptions,
 ): Promise<void> {
-  const { kv, clock } = records.parts;
+  const { kv, clock } = records.deps;
   const { group } = await records.require(options);
   if (isRemoval === true && selfOf(group).isRemoved === true) throw removedError(group);
   const { createdAtMs, revokedAtMs = 0 } = (await findAccessKey(kv, accessKeyId, options)).record;
@@ -60,7 +60,7 @@ export async function followRevocations(records: GroupRecords, heard: readonly R
 
 /** Resolves with false if this site has no room for the revocation. */
 async function follow(records: GroupRecords, given: Revocation, options: CallOptions): Promise<boolean> {
-  const { kv } = records.parts;
+  const { kv } = records.deps;
   if (isHome((await records.require(options)).group)) await applyAtHome(records, given, options);
   const key = accessKeyKey(given.accessKeyId);
   const attempt = async () => {
@@ -80,15 +80,15 @@ async function follow(records: GroupRecords, given: Revocation, options: CallOpt
   return transact(kv, attempt, options);
 }
 
-async function applyAtHome({ parts }: GroupRecords, revocation: Revocation, options: CallOptions): Promise<void> {
+async function applyAtHome({ deps }: GroupRecords, revocation: Revocation, options: CallOptions): Promise<void> {
   const { accessKeyId, atMs, isRemoval } = revocation;
-  const stored = await readRecord(parts.kv, accessKeyCodec, accessKeyKey(accessKeyId), options);
+  const stored = await readRecord(deps.kv, accessKeyCodec, accessKeyKey(accessKeyId), options);
   if (!isDue(revocation, stored?.record)) return;
   const disable = (key: AccessKeyRecord) => (isDue(revocation, key) ? { isDisabled: true, revokedAtMs: atMs } : {});
   try {
-    if (isRemoval === true) await removeAccessKey(keyCatalog(parts), accessKeyId, options);
-    else await changeAccessKey(keyCatalog(parts), accessKeyId, disable, options);
-    parts.log.info('An access key was revoked at another site.', { accessKeyId, isRemoved: isRemoval === true });
+    if (isRemoval === true) await removeAccessKey(keyCatalog(deps), accessKeyId, options);
+    else await changeAccessKey(keyCatalog(deps), accessKeyId, disable, options);
+    deps.log.info('An access key was revoked at another site.', { accessKeyId, isRemoved: isRemoval === true });
   } catch (error) {
     // Several sites can report one removal at the same time.
     if (!isCopysetError(error, 'not_found')) throw error;
@@ -140,7 +140,7 @@ export async function findUnconfirmed(
     return complete !== undefined && currentNonces.has(complete.nonce);
   };
   const { group } = await readOwn(options);
-  return await pollPeers({ clock: records.parts.clock, group }, hasConfirmed, options);
+  return await pollPeers({ clock: records.deps.clock, group }, hasConfirmed, options);
 }
 
 /** Asks each other site until it has confirmed a change, for up to ten seconds. Resolves with the names of the rest. */

@@ -38,9 +38,9 @@ export async function adoptTerm(
     check?.(state);
     return { commit: commitOf(records, state, term), value: true };
   };
-  if (!(await transact(records.parts.kv, attempt, options))) return false;
+  if (!(await transact(records.deps.kv, attempt, options))) return false;
   await records.read(options);
-  records.parts.log.info("The group's home has moved.", { home: term.home.name, epoch: term.epoch });
+  records.deps.log.info("The group's home has moved.", { home: term.home.name, epoch: term.epoch });
   return true;
 }
 
@@ -48,7 +48,7 @@ export async function adoptTerm(
  * Returns the commit that adopts the term. It always changes the position, so that running changes of access keys and
  * running copies fail.
  */
-function commitOf({ parts }: GroupRecords, { group: before, stored, position }: GroupState, term: Term): Commit {
+function commitOf({ deps }: GroupRecords, { group: before, stored, position }: GroupState, term: Term): Commit {
   const isKnown = before.sites.some(({ id }) => id === term.home.id);
   const sites = isKnown ? before.sites : mergeSites([term.home], before.sites, 'own');
   const group = { ...before, sites, home: term.home.id, epoch: term.epoch, invitations: [], formerHome: undefined };
@@ -57,7 +57,7 @@ function commitOf({ parts }: GroupRecords, { group: before, stored, position }: 
   const put = [{ key: groupKey, value: groupCodec.encode(group) }];
   const { latest, copied, seen, revocations } = position.record;
   const record = { latest, seen, revocations };
-  if (isHome(group)) return countChange(parts, { expect, put }, { group, position: { ...position, record } });
-  const value = groupPositionCodec.encode({ ...record, copied, recoveryId: newId(parts.random) });
+  if (isHome(group)) return countChange(deps, { expect, put }, { group, position: { ...position, record } });
+  const value = groupPositionCodec.encode({ ...record, copied, recoveryId: newId(deps.random) });
   return { expect: [...expect, unchanged(position)], put: [...put, { key: position.key, value }] };
 }

@@ -44,10 +44,10 @@ export type LocalVersion = VersionState & {
   readonly stored: Stored<VersionRecord> | undefined;
 };
 
-export async function readLocal({ parts, call }: LinkRun, name: VersionName): Promise<LocalVersion> {
-  const { kv } = parts.context;
-  const stored = await readRecord(kv, versionCodec, versionKey(parts.bucket.id, name), call);
-  const isRemoved = stored === undefined && (await kv.get(tombstoneKey(parts.bucket.id, name), call)) !== undefined;
+export async function readLocal({ deps, call }: LinkRun, name: VersionName): Promise<LocalVersion> {
+  const { kv } = deps.context;
+  const stored = await readRecord(kv, versionCodec, versionKey(deps.bucket.id, name), call);
+  const isRemoved = stored === undefined && (await kv.get(tombstoneKey(deps.bucket.id, name), call)) !== undefined;
   return { name, stored, record: stored?.record, isRemoved };
 }
 
@@ -73,7 +73,7 @@ type Plan = LinkCommit & { readonly endedUploads: UploadPlan['ended'] };
  * expects that both its record and its tombstone are absent. After a failed commit, `isRetry` reads everything again.
  */
 export async function planChanges(run: LinkRun, arrival: Arrival, { isRetry = false } = {}): Promise<Plan> {
-  const { kv, stamps } = run.parts.context;
+  const { kv, stamps } = run.deps.context;
   const names = new Map(arrival.changes.flatMap(({ version, removed }) => version ?? removed ?? []).map(withId));
   const stateOf = async ([id, name]: [string, VersionName]): Promise<LocalVersion> =>
     !isRetry && arrival.fetched.has(id) ? { name, stored: undefined, isRemoved: false } : readLocal(run, name);

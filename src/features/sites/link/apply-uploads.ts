@@ -62,7 +62,7 @@ export async function planUploads(run: LinkRun, changes: readonly BucketChange[]
 
 async function planUpload(planning: Planning, { id, key, changes }: History): Promise<void> {
   const { run, plan } = planning;
-  const { kv, clock } = run.parts.context;
+  const { kv, clock } = run.deps.context;
   const catalogKey = uploadKey(run.bucket.id, key, id);
   const stored = await readRecord(kv, uploadCodec, catalogKey, run.call);
   const begun = isStandby(run.bucket) ? changes.find(({ upload }) => upload !== undefined)?.upload : undefined;
@@ -95,7 +95,7 @@ async function takeParts(
     parts.set(part.number, undefined);
     if (!isStandby(run.bucket)) continue;
     if (!hasNoBlocks(part)) {
-      const find = () => findEarlyPart(run.parts.context.kv, part, [...taken, ...plan.delete], run.call);
+      const find = () => findEarlyPart(run.deps.context.kv, part, [...taken, ...plan.delete], run.call);
       let early = await find();
       if (early === undefined && isNeeded && (await fetchPart(run, received, classId))) {
         early = await find();
@@ -115,8 +115,8 @@ async function takeParts(
 async function fetchPart(run: LinkRun, part: PartRecord, classId: number): Promise<boolean> {
   // The early part is also missing if another process has applied this change.
   await run.throwIfOvertaken();
-  const { parts, bucket, call } = run;
-  const { intakes, source, context } = parts;
+  const { deps, bucket, call } = run;
+  const { intakes, source, context } = deps;
   const order = { ...orderFor(bucket, source, part), classId, wholeNumber: context.random.integer(partNumbers) };
   try {
     await intakes.receive({ ...order, isBackground: false }, call);
@@ -134,7 +134,7 @@ type OpenUpload = {
 };
 
 async function planOpen({ run, plan }: Planning, { upload, stored, parts }: OpenUpload): Promise<void> {
-  const { kv } = run.parts.context;
+  const { kv } = run.deps.context;
   if (stored === undefined) {
     const key = uploadKey(run.bucket.id, upload.key, upload.id);
     // A crash may have left the parts of an earlier copy, which the home may have replaced since.

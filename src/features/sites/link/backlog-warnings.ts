@@ -21,9 +21,9 @@ type Backlog = {
 };
 
 /** Returns the warnings by the names of their buckets. They contain no sizes, so that the status can group them. */
-export function warnAboutBacklogs(parts: SiteParts, sources: readonly SourceState[]): Map<string, Issue[]> {
+export function warnAboutBacklogs(deps: SiteParts, sources: readonly SourceState[]): Map<string, Issue[]> {
   const sizes = new Map(sources.map((source) => [source, neededBytes(source)]));
-  const largest = new Set(largestBeyond(sizes, parts.limits.maxLogBytes * warningRatio));
+  const largest = new Set(largestBeyond(sizes, deps.limits.maxLogBytes * warningRatio));
   const warnings = new Map<string, Issue[]>();
   for (const source of sources) {
     const { bucket, reports } = source;
@@ -31,18 +31,15 @@ export function warnAboutBacklogs(parts: SiteParts, sources: readonly SourceStat
     for (const report of readersOf(bucket.sites).flatMap((site) => reports.get(site)?.record ?? [])) {
       const isInTheWay = largest.has(source) && unreadBytes(report, head) === sizes.get(source);
       const backlog = { bucket, head, report, isInTheWay };
-      getOrCreate(warnings, bucket.name, () => []).push(
-        ...describeRisk(parts, backlog),
-        ...describeLoss(parts, backlog),
-      );
+      getOrCreate(warnings, bucket.name, () => []).push(...describeRisk(deps, backlog), ...describeLoss(deps, backlog));
     }
   }
   return warnings;
 }
 
-function describeRisk(parts: SiteParts, backlog: Backlog): Issue[] {
+function describeRisk(deps: SiteParts, backlog: Backlog): Issue[] {
   const { bucket, report } = backlog;
-  const risk = riskOfTombstones(parts, backlog) ?? riskOfLog(parts, backlog);
+  const risk = riskOfTombstones(deps, backlog) ?? riskOfLog(deps, backlog);
   if (risk === undefined) return [];
   const text =
     `Site ${report.site} lacks changes of bucket ${bucket.name}. ${risk} ` +

@@ -65,11 +65,11 @@ type Rules = { readonly keepMs: number; readonly waitsForFollowers: boolean };
 type Remainder = { bytes: number; lackedBytes: number; lastRevision: Revision };
 
 /** Resolves with whether the tombstones were close to their limit after the old ones had been dropped. */
-export async function dropAllTombstones(parts: SiteParts, options: CallOptions): Promise<boolean> {
-  const { context, limits, log } = parts;
+export async function dropAllTombstones(deps: SiteParts, options: CallOptions): Promise<boolean> {
+  const { context, limits, log } = deps;
   const remainders = new Map<ReplicatedBucket, Remainder>();
   const dropIn = async (bucket: ReplicatedBucket, rules: Rules) => {
-    const remainder = await dropTombstones(parts, bucket, rules, options).catch(ignorePassing);
+    const remainder = await dropTombstones(deps, bucket, rules, options).catch(ignorePassing);
     if (remainder !== undefined) remainders.set(bucket, remainder);
   };
   const beyond = (size: 'bytes' | 'lackedBytes', maxBytes: number) => {
@@ -93,26 +93,26 @@ export async function dropAllTombstones(parts: SiteParts, options: CallOptions):
   }
   const atRisk = new Set(beyond('lackedBytes', limits.maxLogBytes * warningRatio));
   for (const [bucket, { lastRevision }] of remainders)
-    await markHolders(parts, bucket, atRisk.has(bucket) ? lastRevision : 0, options).catch(ignorePassing);
+    await markHolders(deps, bucket, atRisk.has(bucket) ? lastRevision : 0, options).catch(ignorePassing);
   return isClose;
 }
 
 async function dropTombstones(
-  parts: SiteParts,
+  deps: SiteParts,
   bucket: ReplicatedBucket,
   rules: Rules,
   options: CallOptions,
 ): Promise<Remainder> {
-  const kv = withRetriedReads(parts.context.kv, parts.context.clock);
+  const kv = withRetriedReads(deps.context.kv, deps.context.clock);
   const { sites } = bucket;
   const reports = await readLinkReports(kv, bucket, options);
   const receivedTo = leastReceived(reports, readersOf(sites));
-  const upTo = await receivedByAll(parts, bucket, { ...rules, reports }, options);
-  const passedMs = parts.context.stamps.passedMs();
+  const upTo = await receivedByAll(deps, bucket, { ...rules, reports }, options);
+  const passedMs = deps.context.stamps.passedMs();
   const keepMsOf = ({ site }: VersionName) =>
-    Math.max(rules.keepMs, site >= insertedOrigin ? parts.limits.undoWindowMs + keepInsertedMs : 0);
+    Math.max(rules.keepMs, site >= insertedOrigin ? deps.limits.undoWindowMs + keepInsertedMs : 0);
   // This is read after `upTo`, which therefore excludes the tombstones that a later phase of a scan brings.
-  let isBlocked = await needsAllTombstones(parts, bucket, options);
+  let isBlocked = await needsAllTombstones(deps, bucket, options);
   // Only a writer needs steps 2 and 3. It runs them once, when it finds the first tombstone to drop.
   let isAgreed = !isWriter(sites);
   const remainder = { bytes: 0, lackedBytes: 0, lastRevision: 0 };
@@ -124,10 +124,10 @@ async function dropTombstones(
   };
   const drop = async (candidates: readonly Tombstone[]) => {
     // The tombstones are still counted if another site does not answer.
-    isAgreed ||= (await agreeWithWriters(parts, bucket, reports, options).catch(ignorePassing)) === true;
-    const dropped = isAgreed ? await droppedByHome(parts, bucket, candidates, options).catch(ignorePassing) : undefined;
+    isAgreed ||= (await agreeWithWriters(deps, bucket, reports, options).catch(ignorePassing)) === true;
+    const dropped = isAgreed ? await droppedByHome(deps, bucket, candidates, options).catch(ignorePassing) : undefined;
     if (dropped === undefined) isBlocked = true;
-    else await deleteTombstones(parts, bucket, dropped, options);
+    else await deleteTombstones(deps, bucket, dropped, options);
     for (const tombstone of new Set(candidates).difference(new Set(dropped))) keep(tombstone);
   };
   const old: Tombstone[] = [];
@@ -154,16 +154,16 @@ async function needsAllTombstones({ context }: SiteParts, { id, sites }: Replica
 
 /** Deletes the tombstones, after noting that in the reports of the readers that lack some of them. */
 async function deleteTombstones(
-  parts: SiteParts,
+  deps: SiteParts,
   bucket: ReplicatedBucket,
   tombstones: readonly Tombstone[],
   options: CallOptions,
 ): Promise<void> {
-  const kv = withRetriedReads(parts.context.kv, parts.context.clock);
+  const kv = withRetriedReads(deps.context.kv, deps.context.clock);
   const last = Math.max(0, ...tombstones.map(({ revision }) => revision));
   const note = ({ revision, droppedTo = 0 }: LinkReport) =>
     last > Math.max(revision, droppedTo) ? { droppedTo: last } : undefined;
-  await noteInReports(parts, bucket, note, options);
+  await noteInReports(deps, bucket, note, options);
   for (let at = 0; at < tombstones.length; at += deletesPerCommit) {
     const some = tombstones.slice(at, at + deletesPerCommit);
     const expect = [unchanged(await findUnchanged(kv, bucket, options)), ...some.map(unchanged)];
@@ -172,13 +172,13 @@ async function deleteTombstones(
 }
 
 /** Marks the readers that are furthest behind if they have not reached `lastRevision`, and unmarks all others. */
-async function markHolders(parts: SiteParts, bucket: ReplicatedBucket, lastRevision: Revision, options: CallOptions) {
-  const least = leastReceived(await readLinkReports(parts.context.kv, bucket, options), readersOf(bucket.sites));
+async function markHolders(deps: SiteParts, bucket: ReplicatedBucket, lastRevision: Revision, options: CallOptions) {
+  const least = leastReceived(await readLinkReports(deps.context.kv, bucket, options), readersOf(bucket.sites));
   const note = ({ revision, holdsTombstones = false }: LinkReport) => {
     const holds = revision <= least && revision < lastRevision;
     return holds === holdsTombstones ? undefined : { holdsTombstones: holds };
   };
-  await noteInReports(parts, bucket, note, options);
+  await noteInReports(deps, bucket, note, options);
 }
 
 /** `note` returns the fields to change in a reader's report, or undefined. */
@@ -224,7 +224,7 @@ async function receivedByAll(
 
 /** Runs step 4. Resolves with those of the tombstones that the home has dropped, or with all of them in the home. */
 async function droppedByHome(
-  parts: SiteParts,
+  deps: SiteParts,
   bucket: ReplicatedBucket,
   tombstones: readonly Tombstone[],
   options: CallOptions,
@@ -232,18 +232,18 @@ async function droppedByHome(
   const { home, self } = bucket.sites;
   if (home === self) return tombstones;
   const versions = tombstones.map(({ record }) => record);
-  const { states } = await askAbout({ parts, bucket, site: home }, lookUpVersions, { versions }, options);
+  const { states } = await askAbout({ deps, bucket, site: home }, lookUpVersions, { versions }, options);
   return tombstones.filter((_, at) => states[at] === 'unknown');
 }
 
 /** Runs steps 2 and 3. Resolves with false if a writer is scanning, or no longer has what it has reported. */
-async function agreeWithWriters(parts: SiteParts, bucket: ReplicatedBucket, reports: Reports, options: CallOptions) {
-  const { kv, clock } = parts.context;
+async function agreeWithWriters(deps: SiteParts, bucket: ReplicatedBucket, reports: Reports, options: CallOptions) {
+  const { kv, clock } = deps.context;
   const { self, selfNumber } = bucket.sites;
   using limit = deadline(clock, maxCatchUpMs, 'catching up with the other writers', options);
   for (const site of sourcesOf(bucket.sites)) {
     const floor = reports.get(site)?.record.applied?.sequence;
-    const applied = await catchUpWith({ parts, bucket, site }, { signal: limit.signal });
+    const applied = await catchUpWith({ deps, bucket, site }, { signal: limit.signal });
     if (floor === undefined || applied === undefined || applied.sequence < floor) return false;
     const first = { ...noReport, site: self, siteNumber: selfNumber };
     const withFloor = (own: LinkReport = first) => ({ ...own, floor: Math.max(floor, own.floor ?? 0) });

@@ -31,7 +31,7 @@ export class ContentFetcher {
   readonly #bases: BaseFinder;
 
   constructor(run: LinkRun, call: CallOptions) {
-    const { intakes, source, context, candidates } = run.parts;
+    const { intakes, source, context, candidates } = run.deps;
     this.classId = classOf(run.bucket);
     this.intake = intakes.of(source);
     this.#run = run;
@@ -42,7 +42,7 @@ export class ContentFetcher {
   }
 
   newSession(): WriteSession {
-    return new WriteSession(this.#run.parts.context, { classId: this.classId, quorum: this.#run.bucket.writeQuorum });
+    return new WriteSession(this.#run.deps.context, { classId: this.classId, quorum: this.#run.bucket.writeQuorum });
   }
 
   /**
@@ -53,7 +53,7 @@ export class ContentFetcher {
     const uses = versions.flatMap((version) => version.blocks.map((block) => ({ version, block })));
     const byName = new Map(uses.map((use) => [use.block.name, use]));
     if (byName.size === 0) return;
-    const { blocks } = this.#run.parts.context;
+    const { blocks } = this.#run.deps.context;
     const absent = await blocks.findAbsent([...byName.keys()], { ...this.#call, classId: this.classId });
     for (const [name, { version, block }] of byName) track(this.#storeBlock(session, version, block, absent.has(name)));
   }
@@ -63,7 +63,7 @@ export class ContentFetcher {
     const fetch = ({ name, bytes }: Block) =>
       this.#downloader.download({ name, bytes, classId: version.classId }, { signal, isSmall: true });
     const work = () => storeBlock(session, block, { fetch, signal, isAbsent, isBackground: true });
-    return runForTeam(`site:${this.#run.parts.source}`, work).catch((error: unknown) => blame(version, error));
+    return runForTeam(`site:${this.#run.deps.source}`, work).catch((error: unknown) => blame(version, error));
   }
 
   /**
@@ -71,7 +71,7 @@ export class ContentFetcher {
    * have been requested.
    */
   async receive(version: VersionRecord, onDealt: () => void): Promise<void> {
-    const { source, onProgress, onSaved } = this.#run.parts;
+    const { source, onProgress, onSaved } = this.#run.deps;
     // A link that starts again replaces the part that it has made for this version.
     const wholeNumber = crc32(utf8(idOf(version))) % partNumbers;
     const order = { ...orderFor(this.#run.bucket, source, version), classId: this.classId, wholeNumber };

@@ -35,7 +35,7 @@ async function scanAndFollow(run: LinkRun, onScan: (event: 'began' | 'ended') =>
     await compareQuotaOnce(run);
     await continueScan(run);
     needsScan = (await followLog(run)) === 'needs-scan';
-    run.followedAtMs = run.parts.context.clock.monotonicMs();
+    run.followedAtMs = run.deps.context.clock.monotonicMs();
     if (needsScan || run.link.scan?.phase !== 'replay') continue;
     await endScan(run);
     onScan('ended');
@@ -75,15 +75,15 @@ async function* pagesOfLog(run: LinkRun, outcome: Outcome, call: CallOptions): A
     outcome.isTrimmed = isTrimmed;
     if (isTrimmed) return;
     if (batches.length === 0 && run.link.applied?.sequence === after.sequence) {
-      run.parts.onProgress();
-      await run.parts.findWatch?.()?.untilChanged(run.bucket.id, after, call);
+      run.deps.onProgress();
+      await run.deps.findWatch?.()?.untilChanged(run.bucket.id, after, call);
     }
     const steps: Step[] = [];
     for (const batch of batches) {
       // A scan that goes on afterwards must have seen nothing beyond the position with which it detects a restore.
       if (after.sequence === until && scan?.phase !== 'replay') break;
       if (batch.end.sequence !== after.sequence + 1)
-        throw new CopysetError('site.refused', `Site ${run.parts.source} sent a log with a gap`);
+        throw new CopysetError('site.refused', `Site ${run.deps.source} sent a log with a gap`);
       steps.push(...stepsOf(batch, after).slice(skipped));
       after = batch.end;
       skipped = 0;

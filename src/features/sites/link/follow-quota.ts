@@ -39,9 +39,9 @@ function isCountOverdue(own: BucketRecord, home: BucketRecord): boolean {
 }
 
 /** Whether the link must call `followQuota` before it moves past this record of the home. */
-export async function lacksQuota({ parts, bucket, call }: LinkRun, home: BucketRecord): Promise<boolean> {
+export async function lacksQuota({ deps, bucket, call }: LinkRun, home: BucketRecord): Promise<boolean> {
   if (!isBinding(bucket, home)) return false;
-  const { record: own } = await findUnchanged(parts.context.kv, bucket, call);
+  const { record: own } = await findUnchanged(deps.context.kv, bucket, call);
   return requestedQuota(own) !== wantedQuota(own, home) || isCountOverdue(own, home);
 }
 
@@ -61,7 +61,7 @@ export async function followQuota(run: LinkRun, home: BucketRecord): Promise<voi
 
 /** The link makes the first commit, so that a process which was overtaken cannot bring an older quota back. */
 async function request(run: LinkRun, bytes: number | undefined): Promise<void> {
-  const { kv } = run.parts.context;
+  const { kv } = run.deps.context;
   const options = quotaOptions(run);
   let requested: BucketRecord = run.bucket;
   await run.transact(async () => {
@@ -74,14 +74,14 @@ async function request(run: LinkRun, bytes: number | undefined): Promise<void> {
 }
 
 function count(run: LinkRun): Promise<void> {
-  const { context, jobs, bucket } = run.parts;
+  const { context, jobs, bucket } = run.deps;
   return jobs === undefined
     ? finishPendingQuota(context.kv, bucket.name, quotaOptions(run))
     : countForQuota(context, jobs, bucket.name, run.call);
 }
 
-function quotaOptions({ parts, call }: LinkRun) {
-  return { ...call, clock: { wallMs: () => parts.context.stamps.nowMs() } };
+function quotaOptions({ deps, call }: LinkRun) {
+  return { ...call, clock: { wallMs: () => deps.context.stamps.nowMs() } };
 }
 
 /** Asks for the home's quota once, because a link may be past its record without having looked at it. */

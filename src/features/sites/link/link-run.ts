@@ -28,7 +28,7 @@ export function newSmallMemory(): Semaphore {
   return new Semaphore('small versions from another site', 32 * MiB, Number.POSITIVE_INFINITY);
 }
 
-export type LinkParts = BlockParts & {
+export type LinkDependencies = BlockParts & {
   readonly smallMemory: Semaphore;
   /** The versions that may serve as bases. The list outlives a run, so that a failure causes no scan of the catalog. */
   readonly candidates: Candidates;
@@ -53,7 +53,7 @@ export type LinkCommit = Commit & {
  * fails for good if another process has changed the link or if the bucket's roles have changed.
  */
 export class LinkRun {
-  readonly parts: LinkParts;
+  readonly deps: LinkDependencies;
   readonly call: CallOptions;
   /** The monotonic time at which the run began, or last stopped following the log. */
   followedAtMs: number;
@@ -66,22 +66,22 @@ export class LinkRun {
   /** Commits run one at a time, because each expects the record that the previous commit wrote. */
   readonly #commitLock = new Semaphore('commits of a link', 1, Number.POSITIVE_INFINITY);
 
-  private constructor(parts: LinkParts, call: CallOptions, bucket: Stored<ReplicatedBucket>) {
-    this.parts = parts;
+  private constructor(deps: LinkDependencies, call: CallOptions, bucket: Stored<ReplicatedBucket>) {
+    this.deps = deps;
     this.call = call;
-    this.followedAtMs = parts.context.clock.monotonicMs();
+    this.followedAtMs = deps.context.clock.monotonicMs();
     this.#bucket = bucket;
   }
 
-  static async begin(parts: LinkParts, call: CallOptions): Promise<LinkRun> {
-    const run = new LinkRun(parts, call, await findUnchanged(parts.context.kv, parts.bucket, call));
-    run.#link = await readRecord(parts.context.kv, linkCodec, linkKey(parts.bucket.id, parts.source), call);
+  static async begin(deps: LinkDependencies, call: CallOptions): Promise<LinkRun> {
+    const run = new LinkRun(deps, call, await findUnchanged(deps.context.kv, deps.bucket, call));
+    run.#link = await readRecord(deps.context.kv, linkCodec, linkKey(deps.bucket.id, deps.source), call);
     return run;
   }
 
   /** Begins a run that neither reads nor writes the link's record, so the link keeps running. Repairs use it. */
-  static async beside(parts: LinkParts, call: CallOptions): Promise<LinkRun> {
-    const run = new LinkRun(parts, call, await findUnchanged(parts.context.kv, parts.bucket, call));
+  static async beside(deps: LinkDependencies, call: CallOptions): Promise<LinkRun> {
+    const run = new LinkRun(deps, call, await findUnchanged(deps.context.kv, deps.bucket, call));
     run.#isBeside = true;
     return run;
   }
@@ -100,21 +100,21 @@ export class LinkRun {
   }
 
   get ends(): LinkEnds {
-    return { bucket: this.bucket.name, home: this.parts.source, replica: this.bucket.sites.self };
+    return { bucket: this.bucket.name, home: this.deps.source, replica: this.bucket.sites.self };
   }
 
   /** Asks the source about this bucket. If the connection is lost, the call is repeated for up to a minute. */
   ask<Q, A>(question: Question<Q, A>, request: Omit<Q, keyof BucketRequest>, call = this.call): Promise<A> {
-    const { parts, bucket } = this;
-    const partner = { parts, bucket, site: parts.source };
-    return patiently({ clock: parts.context.clock, ...call }, () => askAbout(partner, question, request, call));
+    const { deps, bucket } = this;
+    const partner = { deps, bucket, site: deps.source };
+    return patiently({ clock: deps.context.clock, ...call }, () => askAbout(partner, question, request, call));
   }
 
   /** Rejects if damage may hide records of the source's catalog. */
   async confirmSource(): Promise<void> {
-    const { parts, bucket, call } = this;
-    const partner = { parts, bucket, site: parts.source };
-    await patiently({ clock: parts.context.clock, ...call }, () => askLong(partner, confirmCatalog, {}, call));
+    const { deps, bucket, call } = this;
+    const partner = { deps, bucket, site: deps.source };
+    await patiently({ clock: deps.context.clock, ...call }, () => askLong(partner, confirmCatalog, {}, call));
   }
 
   /**
@@ -127,8 +127,8 @@ export class LinkRun {
   }
 
   async #commit({ link, bucket, ...change }: LinkCommit): Promise<number | undefined> {
-    const { kv, random } = this.parts.context;
-    const key = linkKey(this.bucket.id, this.parts.source);
+    const { kv, random } = this.deps.context;
+    const key = linkKey(this.bucket.id, this.deps.source);
     const record = { ...this.link, ...link, token: newId<string>(random) };
     assertLinkChange(this.link, record);
     const next = { key, value: linkCodec.encode(record), record };
@@ -143,19 +143,14 @@ export class LinkRun {
       return result.failed - sameLink.length - 1;
     }
     this.#link = next;
-    this.parts.signals.notify(this.bucket.id);
+    this.deps.signals.notify(this.bucket.id);
     if (bucket !== undefined) this.#bucket = await findUnchanged(kv, this.bucket, this.call);
     return undefined;
   }
 
   /** Throws `conflict` if another process has changed the link. */
   async throwIfOvertaken(): Promise<void> {
-    const now = await readRecord(
-      this.parts.context.kv,
-      linkCodec,
-      linkKey(this.bucket.id, this.parts.source),
-      this.call,
-    );
+    const now = await readRecord(this.deps.context.kv, linkCodec, linkKey(this.bucket.id, this.deps.source), this.call);
     if (now?.record.token !== this.#link?.record.token) throw overtaken();
   }
 
@@ -169,12 +164,12 @@ export class LinkRun {
 
   /** Reads the bucket's record again. No commit may be planned meanwhile, because it would expect the new record. */
   async readBucket(): Promise<void> {
-    this.#bucket = await findUnchanged(this.parts.context.kv, this.bucket, this.call);
+    this.#bucket = await findUnchanged(this.deps.context.kv, this.bucket, this.call);
   }
 
   /** Ends the bucket's pause if it has expired, and otherwise waits briefly. The caller must read the bucket again. */
   async endPauseOrSleep(bucket: BucketRecord): Promise<void> {
-    const { kv, clock, stamps } = this.parts.context;
+    const { kv, clock, stamps } = this.deps.context;
     await endPause(kv, bucket, stamps.next().modifiedAtMs, this.call).catch((error: unknown) => {
       if (!isCopysetError(error, 'busy')) throw error;
       return clock.sleep(pausePollMs, this.call);

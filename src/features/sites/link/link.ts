@@ -26,9 +26,9 @@ import { whyUnfitFor } from '../roles/fitness.ts';
 import { changeReport } from '../roles/link-reports.ts';
 import { findSame } from '../roles/store-roles.ts';
 import { replicate } from './follow-log.ts';
-import { type LinkParts, LinkRun } from './link-run.ts';
+import { type LinkDependencies, LinkRun } from './link-run.ts';
 
-export type LinkOptions = Omit<LinkParts, 'onProgress' | 'onSaved' | 'candidates'> & {
+export type LinkOptions = Omit<LinkDependencies, 'onProgress' | 'onSaved' | 'candidates'> & {
   readonly runner: JobRunner;
   readonly self: Peer;
   /** Returns how often the link should report while nothing changes. */
@@ -96,8 +96,8 @@ export class Link {
       this.#newlySavedBytes += bytes;
     };
     try {
-      const parts = { ...this.#options, candidates: this.#candidates, onProgress, onSaved };
-      const run = await LinkRun.begin(parts, { signal: abort.signal });
+      const deps = { ...this.#options, candidates: this.#candidates, onProgress, onSaved };
+      const run = await LinkRun.begin(deps, { signal: abort.signal });
       this.#forgetProblemIfChanged(run.link);
       this.#run = { run, abort };
       await replicate(run, (event) => {
@@ -158,7 +158,7 @@ export class Link {
     const ofStandby = { isUnfit: unfit !== undefined || undefined, arbiterProblem: this.#options.arbiterProblem() };
     const progress = { ...own, ...ofStandby, watermarkMs, leftVersions, leftBytes };
     try {
-      const partner = { parts: this.#options, bucket, site: source };
+      const partner = { deps: this.#options, bucket, site: source };
       const answer = await askAbout(partner, reportProgress, progress, { signal }).catch((error: unknown) => {
         if (!isCopysetError(error, 'site.refused')) throw error;
         const { pendingChanges, pendingBytes } = before ?? noReport;

@@ -39,15 +39,15 @@ function inWaves(): () => Pick<JobRules, 'firstPauseMs'> {
 type Job = LogWatch | Link | RoleKeeper | BackgroundJob;
 
 export class Links {
-  readonly #parts: BlockParts;
+  readonly #deps: BlockParts;
   readonly #sets: SetKeepers;
   /** The running jobs. Each key contains everything that its job depends on, so a change of that restarts the job. */
   readonly #running = new Map<string, Job>();
   readonly #smallMemory = new Map<string, Semaphore>();
   #linkCount = 0;
 
-  constructor(parts: BlockParts, sets: SetKeepers) {
-    this.#parts = parts;
+  constructor(deps: BlockParts, sets: SetKeepers) {
+    this.#deps = deps;
     this.#sets = sets;
   }
 
@@ -61,7 +61,7 @@ export class Links {
   }
 
   #plan({ self }: GroupView, buckets: readonly ReplicatedBucket[]): Map<string, () => Job> {
-    const parts = this.#parts;
+    const deps = this.#deps;
     const periodMs = () => Math.max(minReportPeriodMs, reportPeriodMsPerLink * this.#linkCount);
     const wanted = new Map<string, () => Job>();
     const [nextKeeper, nextLink] = [inWaves(), inWaves()];
@@ -74,20 +74,20 @@ export class Links {
       const arbiterProblem = () => this.#sets.problemOf(bucket)?.message;
       wanted.set(
         `roles ${part} ${sites.hold} ${sites.isUnconfirmed}`,
-        () => new RoleKeeper(parts, bucket, nextKeeper()),
+        () => new RoleKeeper(deps, bucket, nextKeeper()),
       );
-      for (const { site } of parts.isCoordinator() ? (bucket.unseenWrites ?? []) : [])
-        wanted.set(`unseen ${id} ${site}`, () => watchUnseenWrites(parts, bucket.name, site));
-      for (const source of parts.isCoordinator() ? sourcesOf(sites) : []) {
+      for (const { site } of deps.isCoordinator() ? (bucket.unseenWrites ?? []) : [])
+        wanted.set(`unseen ${id} ${site}`, () => watchUnseenWrites(deps, bucket.name, site));
+      for (const source of deps.isCoordinator() ? sourcesOf(sites) : []) {
         const smallMemory = getOrCreate(this.#smallMemory, source, newSmallMemory);
         const findWatch = () => this.#running.get(`watch ${source}`) as LogWatch | undefined;
         const link = { self, periodMs, arbiterProblem, findWatch, smallMemory, source, bucket };
-        wanted.set(`link ${part} ${source}`, () => new Link({ ...parts, ...link, start: nextLink() }));
+        wanted.set(`link ${part} ${source}`, () => new Link({ ...deps, ...link, start: nextLink() }));
         linkCounts.set(source, (linkCounts.get(source) ?? 0) + 1);
       }
     }
     for (const [source, count] of linkCounts)
-      if (count > maxPollingLinks) wanted.set(`watch ${source}`, () => new LogWatch(parts, source));
+      if (count > maxPollingLinks) wanted.set(`watch ${source}`, () => new LogWatch(deps, source));
     this.#linkCount = linkCounts.values().reduce((sum, count) => sum + count, 0);
     return wanted;
   }

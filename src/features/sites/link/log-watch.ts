@@ -23,7 +23,7 @@ export class LogWatch {
   readonly #idle = new Set<IdleLink>();
   readonly #job: BackgroundJob;
 
-  constructor(parts: SiteParts, source: string) {
+  constructor(deps: SiteParts, source: string) {
     // The reports of the links show whether the source answers.
     const rules: JobRules = {
       on: 'coordinator',
@@ -33,8 +33,8 @@ export class LogWatch {
       isUrgent: true,
       hasOwnIssue: true,
     };
-    const jobs = parts.runner.group({ subject: { source } });
-    this.#job = jobs.every('watch of idle links', rules, (call) => this.#round(parts, source, call));
+    const jobs = deps.runner.group({ subject: { source } });
+    this.#job = jobs.every('watch of idle links', rules, (call) => this.#round(deps, source, call));
   }
 
   /** Resolves when the source's log may no longer end at the position. */

@@ -59,8 +59,8 @@ function isSmall({ bytes, manifest }: VersionRecord): boolean {
 }
 
 /** The intake makes early parts for a large version, and for data that its source has sent ahead. */
-function mayHaveEarlyParts({ parts }: LinkRun, version: VersionRecord | undefined): version is VersionRecord {
-  return version !== undefined && (!isSmall(version) || version.bytes > parts.limits.maxBytesAfterCommit);
+function mayHaveEarlyParts({ deps }: LinkRun, version: VersionRecord | undefined): version is VersionRecord {
+  return version !== undefined && (!isSmall(version) || version.bytes > deps.limits.maxBytesAfterCommit);
 }
 
 /** Whether the step removes a version of the key that the previous step has written. The two must commit together. */
@@ -70,9 +70,9 @@ function endsOverwrite(before: Step | undefined, { change: { removed } }: Step):
 
 /** Cuts the steps into units. A large version begins a new unit, so that it does not delay the changes before it. */
 function* cutIntoUnits(run: LinkRun, steps: readonly Step[]): Generator<Step[]> {
-  const { parts, bucket } = run;
+  const { deps, bucket } = run;
   const reserved = reservedOperations.always + (tracksUsage(bucket) ? reservedOperations.forQuota : 0);
-  const maxOperations = parts.context.kv.limits.maxOpsPerCommit - reserved;
+  const maxOperations = deps.context.kv.limits.maxOpsPerCommit - reserved;
   let unit: Step[] = [];
   let operations = 0;
   let recordBytes = 0;
@@ -181,7 +181,7 @@ class Pipeline {
     }
     const small = versions.filter(isSmall);
     const bytes = small.reduce((sum, version) => sum + version.bytes, 0);
-    unit.resources.use(await this.#run.parts.smallMemory.acquire(bytes, this.#abort));
+    unit.resources.use(await this.#run.deps.smallMemory.acquire(bytes, this.#abort));
     const session = this.#fetcher.newSession();
     unit.session = session;
     unit.resources.defer(session.end);
@@ -190,7 +190,7 @@ class Pipeline {
 
   /** Waits for the earlier units if one brings the version's likely base. Nothing that they need is held meanwhile. */
   async #awaitBase(version: VersionRecord): Promise<void> {
-    const { candidates } = this.#run.parts;
+    const { candidates } = this.#run.deps;
     if (!this.#fetcher.intake.pool.wantsDifferences) return;
     if (await candidates.isWorthWaiting(version, [...this.#arriving.values()], this.#abort)) await this.#committed;
   }
@@ -219,7 +219,7 @@ class Pipeline {
     const run = this.#run;
     for (const version of versions.filter((each) => isStandby(run.bucket) && mayHaveEarlyParts(run, each))) {
       const content = this.#contentOf(version);
-      if (await hasArrivedEarly(run.parts.context.kv, content, run.call)) early.set(idOf(version), content);
+      if (await hasArrivedEarly(run.deps.context.kv, content, run.call)) early.set(idOf(version), content);
     }
     return versions.filter((version) => !early.has(idOf(version)));
   }
@@ -236,8 +236,8 @@ class Pipeline {
       if (unit.failure !== undefined) throw unit.failure.error;
       await this.#forgetAnnounced(unit);
       await this.#commitInParts(unit, unit.steps);
-      for (const { change } of unit.steps) if (change.version) this.#run.parts.candidates.note(change.version);
-      this.#run.parts.onProgress();
+      for (const { change } of unit.steps) if (change.version) this.#run.deps.candidates.note(change.version);
+      this.#run.deps.onProgress();
       await this.#forgetParts(unit);
     } catch (error) {
       this.#failure = { error };
@@ -247,18 +247,18 @@ class Pipeline {
 
   /** This precedes the commit, so that a crash cannot lose an abort. A completion's blocks are protected by now. */
   async #forgetAnnounced({ steps }: Unit): Promise<void> {
-    const { bucket, call, parts } = this.#run;
+    const { bucket, call, deps } = this.#run;
     const { intake } = this.#fetcher;
     const ended = steps.flatMap(({ change }) => change.endedUpload ?? []);
     await allDone(
-      ended.map(({ id }) => intake.forgetAnnounced({ bucketId: bucket.id, source: parts.source, upload: id }, call)),
+      ended.map(({ id }) => intake.forgetAnnounced({ bucketId: bucket.id, source: deps.source, upload: id }, call)),
     );
   }
 
   async #forgetParts({ steps, ended }: Unit): Promise<void> {
-    const { bucket, call, parts } = this.#run;
+    const { bucket, call, deps } = this.#run;
     for (const { id, key } of ended) {
-      await removeParts(parts.context.kv, id, call);
+      await removeParts(deps.context.kv, id, call);
       await this.#fetcher.intake.forget({ bucketId: bucket.id, key }, call);
     }
     for (const { version } of steps.map(({ change }) => change))
@@ -296,7 +296,7 @@ class Pipeline {
           throw new CopysetError('conflict', `the placement or the quota of bucket ${run.bucket.name} has changed`);
         await run.waitWhilePaused();
         const contents = [...ids].flatMap((id) => early.get(id) ?? []);
-        const taken = await planTakingEarlyParts(run.parts.context.kv, contents, run.call);
+        const taken = await planTakingEarlyParts(run.deps.context.kv, contents, run.call);
         const planned = await planChanges(run, { ...arrival, taken: taken.delete }, { isRetry: tries > 0 });
         const { endedUploads, ...plan } = planned;
         const expect = [epoch, ...(plan.expect ?? []), ...taken.expect];

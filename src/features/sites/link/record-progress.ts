@@ -20,22 +20,22 @@ type Link = { readonly bucket: ReplicatedBucket; readonly peer: Peer };
 
 /** Resolves with the watermark, and with what the replica still lacks. */
 export async function recordProgress(
-  parts: SiteParts,
+  deps: SiteParts,
   { progress, ...link }: Link & { readonly progress: Progress },
   options: CallOptions,
 ): Promise<Pick<LinkReport, 'watermarkMs' | 'pendingChanges' | 'pendingBytes'>> {
-  const { coverage, head } = await parts.writer.open(link.bucket.id, options);
-  const log = { kv: parts.context.kv, bucket: link.bucket.id, head: head.record };
+  const { coverage, head } = await deps.writer.open(link.bucket.id, options);
+  const log = { kv: deps.context.kv, bucket: link.bucket.id, head: head.record };
   const { applied, leftVersions, leftBytes, periodMs, problem, remedy } = progress;
   const verdict = applied && (await judgePosition(log, applied, options));
   const valid = verdict === 'valid' ? applied : undefined;
   const covered = valid && !progress.isScanning ? await findCoverage(log, valid, coverage, options) : undefined;
-  await demoteForgetfulStandby(parts, { ...link, progress }, options);
+  await demoteForgetfulStandby(deps, { ...link, progress }, options);
   // If the standby has taken over, it has its own writes, but the other replicas lack them.
   const isStandby = link.bucket.sites.standby?.site === link.peer.name;
   const limitMs = isStandby ? Number.POSITIVE_INFINITY : await readUnreplacedMs(log.kv, link.bucket, options);
   const coveredMs = covered === undefined || limitMs === 0 ? undefined : Math.min(covered.atMs, limitMs);
-  const report = await changeReportOf(parts, link, options, (before) => {
+  const report = await changeReportOf(deps, link, options, (before) => {
     // The stored watermark counts only if the position has not moved back. A replica that was restored from an old copy
     // reports an earlier position, and must lose its watermark.
     const hasAdvanced = covered !== undefined && (before?.applied?.sequence ?? 0) <= (valid?.sequence ?? 0);
@@ -69,13 +69,13 @@ export async function recordProgress(
  * unfit one may have lost their data. It must not count as ready until it has confirmed them again. Writes go on
  * waiting for it.
  */
-async function demoteForgetfulStandby(parts: SiteParts, report: Link & { progress: Progress }, options: CallOptions) {
+async function demoteForgetfulStandby(deps: SiteParts, report: Link & { progress: Progress }, options: CallOptions) {
   const { bucket, peer, progress } = report;
   if (!isReadyAtHome(bucket, peer.name)) return;
-  const before = (await readLinkReports(parts.context.kv, bucket, options)).get(peer.name)?.record;
+  const before = (await readLinkReports(deps.context.kv, bucket, options)).get(peer.name)?.record;
   const hasMovedBack = (progress.applied?.sequence ?? 0) < (before?.applied?.sequence ?? 0);
   if (!progress.isScanning && !hasMovedBack && progress.isUnfit !== true) return;
-  await demoteStandby({ parts, bucket, site: peer.name }, options);
+  await demoteStandby({ deps, bucket, site: peer.name }, options);
   throw rolesChanged(bucket.name);
 }
 
@@ -84,18 +84,18 @@ async function demoteForgetfulStandby(parts: SiteParts, report: Link & { progres
  * if the log has been trimmed past that position meanwhile.
  */
 export async function recordScanStart(
-  parts: SiteParts,
+  deps: SiteParts,
   { position, ...link }: Link & { readonly position: LogPosition },
   options: CallOptions,
 ): Promise<boolean> {
   // The scan drops the standby's uploads and locks, and may end before any report shows it.
   if (isReadyAtHome(link.bucket, link.peer.name)) {
-    await demoteStandby({ parts, bucket: link.bucket, site: link.peer.name }, options);
+    await demoteStandby({ deps, bucket: link.bucket, site: link.peer.name }, options);
     throw rolesChanged(link.bucket.name);
   }
   const scanning = { applied: position, revision: 0, isScanning: true, pendingChanges: 0, pendingBytes: 0 };
-  await changeReportOf(parts, link, options, (before) => ({ ...scanning, periodMs: before?.periodMs ?? 0 }));
-  return (await parts.writer.open(link.bucket.id, options)).head.record.start.sequence <= position.sequence;
+  await changeReportOf(deps, link, options, (before) => ({ ...scanning, periodMs: before?.periodMs ?? 0 }));
+  return (await deps.writer.open(link.bucket.id, options)).head.record.start.sequence <= position.sequence;
 }
 
 /** Adds the changes in the log after the replica's position to those that its scan has left. */

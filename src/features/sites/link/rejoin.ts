@@ -71,7 +71,7 @@ export async function setAside(run: LinkRun, name: VersionName, options: SetAsid
     const held = { ...stored.record, isNull: false };
     const arriving = await withFreeId(run, holder.record, held);
     // The version's stamp may be ahead of this site's clock, and a new write must not get the same id.
-    if (siteNumberOf(name) === run.bucket.sites.selfNumber) run.parts.context.stamps.next(name.stamp);
+    if (siteNumberOf(name) === run.bucket.sites.selfNumber) run.deps.context.stamps.next(name.stamp);
     const from = await planChange(run, run.bucket, leaving);
     const to = await planChange(run, holder.record, arriving);
     return {
@@ -83,8 +83,8 @@ export async function setAside(run: LinkRun, name: VersionName, options: SetAsid
   });
 }
 
-function planChange({ parts, call }: LinkRun, bucket: BucketRecord, change: RecordChange) {
-  const { kv, stamps } = parts.context;
+function planChange({ deps, call }: LinkRun, bucket: BucketRecord, change: RecordChange) {
+  const { kv, stamps } = deps.context;
   return planVersions(kv, bucket, { cause: 'rejoin', changes: [change], stamps }, call);
 }
 
@@ -100,7 +100,7 @@ function lockedBucketPut({ key, record }: Stored<BucketRecord>): Put {
 async function withFreeId(run: LinkRun, holder: BucketRecord, version: VersionRecord): Promise<RecordChange> {
   for (let { stamp } = version; ; stamp++) {
     const moved = { ...version, stamp };
-    const other = await readRecord(run.parts.context.kv, versionCodec, versionKey(holder.id, moved), run.call);
+    const other = await readRecord(run.deps.context.kv, versionCodec, versionKey(holder.id, moved), run.call);
     if (other === undefined) return adding(moved);
     if (isSameWrite(other.record, version) && other.record.lock === undefined) return replacing(other, moved);
   }
@@ -114,7 +114,7 @@ export function discardLocalState(run: LinkRun, local: LocalVersion, home: Versi
   const { id, name } = run.bucket;
   if (local.isRemoved) {
     const fields = { bucket: name, key: home.key, versionId: versionIdOf(home) };
-    run.parts.log.warn('A rejoin brings back a version that only this site had deleted.', fields);
+    run.deps.log.warn('A rejoin brings back a version that only this site had deleted.', fields);
     return run.transact(async () => ({
       ...(await planMarker(run, home)),
       delete: [tombstoneKey(id, home)],
@@ -135,7 +135,7 @@ export function discardLocalState(run: LinkRun, local: LocalVersion, home: Versi
  * version that replaced the removed one is set aside itself.
  */
 async function planMarker(run: LinkRun, { key, stamp, site }: VersionName): Promise<Commit> {
-  const { kv, stamps } = run.parts.context;
+  const { kv, stamps } = run.deps.context;
   const holder = await openSetAsideBucket(run);
   const { current } = await findReplaceable(kv, holder.record, key, run.call);
   const hasSuccessor = current !== undefined && current.record.stamp > stamp && !current.record.isDeleteMarker;
@@ -155,7 +155,7 @@ function counted({ link: { rejoin } }: LinkRun, what: 'setAside' | 'undoneDelete
 }
 
 async function openSetAsideBucket(run: LinkRun): Promise<Stored<BucketRecord>> {
-  const { kv, random, stamps } = run.parts.context;
+  const { kv, random, stamps } = run.deps.context;
   const name = await findHolderName(kv, run.bucket, run.call);
   const stored = await readRecord(kv, bucketCodec, bucketKey(name), run.call);
   if (stored !== undefined && isHolderOf(stored.record, run.bucket)) {

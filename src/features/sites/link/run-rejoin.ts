@@ -20,19 +20,19 @@ const pollMs = 100;
 const maxProblemMs = 5_000;
 
 /** See `Replication.rejoin`. */
-export async function rejoin(parts: SiteParts, name: string, options: CallOptions): Promise<RejoinReport> {
-  const { context } = parts;
+export async function rejoin(deps: SiteParts, name: string, options: CallOptions): Promise<RejoinReport> {
+  const { context } = deps;
   const begin = async (bucket: BucketRecord) => {
     const refuse = (problem: string) => new CopysetError('precondition_failed', `Bucket ${name} ${problem}`);
     if (!isReplica(bucket)) throw refuse("is no replica here. Run the command in the replica's site");
     if (isWriter(bucket.sites)) throw refuse('needs no rejoin, because this site is one of its writers');
     // The replica is left as it is unless its home answers.
-    await askAbout({ parts, bucket, site: bucket.sites.home }, readHead, { beginsScan: false }, options);
+    await askAbout({ deps, bucket, site: bucket.sites.home }, readHead, { beginsScan: false }, options);
     await requestRejoin(context, bucket, options);
   };
   // The settings are read first, because learning of a forced failover starts a rejoin that changes them.
   const before = new Map(settingsOf((await findBucket(context.kv, name, options)).record));
-  await withCurrentRoles(parts, name, begin, options);
+  await withCurrentRoles(deps, name, begin, options);
   const link = await waitForEnd(context, name, options);
   const { setAside = 0, undoneDeletes = 0 } = link.rejoin ?? {};
   const { record: rejoined } = await findBucket(context.kv, name, options);

@@ -67,15 +67,15 @@ const maxContentBytesPerPage = 256 * MiB;
 
 /** Runs step 1. It replaces any scan that is running. */
 export async function beginScan(run: LinkRun): Promise<void> {
-  const { context, bucket, source } = run.parts;
+  const { context, bucket, source } = run.deps;
   const { scan: earlier, applied, endOfNext } = run.link;
   const floor = (await readOwnReport(context.kv, bucket, source, run.call))?.record.floor;
   const head = await run.ask(readHead, { beginsScan: true, seen: earlier?.seen ?? endOfNext ?? applied, floor });
   // A restore shows as a position below the source's floor. The scan is about to replace that position, so this is the
   // last chance to notice a restore.
-  await checkFloor(run.parts, { bucket, site: source, floor: head.floor }, run.call);
-  if (!run.merges) await dropCopies(run.parts, run.bucket, run.call);
-  await run.parts.intakes.of(source).forgetBeforeScan({ bucketId: bucket.id, source }, run.call);
+  await checkFloor(run.deps, { bucket, site: source, floor: head.floor }, run.call);
+  if (!run.merges) await dropCopies(run.deps, run.bucket, run.call);
+  await run.deps.intakes.of(source).forgetBeforeScan({ bucketId: bucket.id, source }, run.call);
   await followQuota(run, head.bucket);
   const wasEmpty = await isCopyEmpty(run);
   const isFirst = wasEmpty || (earlier?.isFirst === true && !run.merges);
@@ -90,14 +90,14 @@ export async function beginScan(run: LinkRun): Promise<void> {
   }));
 }
 
-async function isCopyEmpty({ parts, bucket, merges, link, call }: LinkRun): Promise<boolean> {
-  const { kv } = parts.context;
+async function isCopyEmpty({ deps, bucket, merges, link, call }: LinkRun): Promise<boolean> {
+  const { kv } = deps.context;
   if (merges || link.rejoin?.isRunning === true || !(await isEmpty(kv, bucket, call))) return false;
   return (await kv.range({ ...tombstonesIn(bucket.id), limit: 1 }, call)).entries.length === 0;
 }
 
 function shouldFollowLog(
-  { link, followedAtMs, parts: { limits, context } }: LinkRun,
+  { link, followedAtMs, deps: { limits, context } }: LinkRun,
   { isFirst, seen }: ScanState,
 ): boolean {
   const { changes, removals, recordBytes } = present(link.applied, 'the position of the link');
@@ -136,7 +136,7 @@ export async function continueScan(run: LinkRun): Promise<void> {
   if (run.link.scan?.phase === 'tombstones') {
     if (!(await receivePages(run, pagesOfTombstones))) return;
     const { seen, floor } = await run.ask(readHead, { beginsScan: false, seen: run.link.scan?.seen });
-    await checkFloor(run.parts, { bucket: run.bucket, site: run.parts.source, floor }, run.call);
+    await checkFloor(run.deps, { bucket: run.bucket, site: run.deps.source, floor }, run.call);
     await enter(run, { phase: 'replay', seen });
   }
 }
@@ -152,7 +152,7 @@ function onlyMerges({ merges, link }: LinkRun): boolean {
  */
 async function forgetTombstones(run: LinkRun): Promise<void> {
   const range = { ...tombstonesIn(run.bucket.id), pageSize: deletesPerCommit };
-  for await (const entries of scanPages(run.parts.context.kv, range, run.call)) {
+  for await (const entries of scanPages(run.deps.context.kv, range, run.call)) {
     if (entries.length > 0) await run.transact(() => ({ delete: entries.map(({ key }) => key) }));
   }
 }
@@ -189,8 +189,8 @@ export function endScan(run: LinkRun): Promise<void> {
 
 /** Runs the phase `check` or the phase `remove`. Resolves with false if it should follow the log first. */
 async function compareOwnVersions(run: LinkRun): Promise<boolean> {
-  const { context, bucket } = run.parts;
-  using job = run.parts.jobs?.show({ kind: 'site-scan', bucket: bucket.name, unit: 'records' });
+  const { context, bucket } = run.deps;
+  using job = run.deps.jobs?.show({ kind: 'site-scan', bucket: bucket.name, unit: 'records' });
   for (let isConfirmed = false; ;) {
     const scan = present(run.link.scan, 'the state of the scan');
     const range = rangeAfter(versionsIn(bucket.id), scan.after);
@@ -218,7 +218,7 @@ async function compareOwnVersions(run: LinkRun): Promise<boolean> {
       yield removed.map((version) => ({ change: { removed: version }, link: { scan: { ...scan, seen } } }));
     });
     await run.transact(() => ({ link: { scan: { ...scan, seen, after: entries.at(-1)?.key } } }));
-    run.parts.onProgress();
+    run.deps.onProgress();
     job?.advance(entries.length);
     if (more && shouldFollowLog(run, { ...scan, seen })) return false;
   }
@@ -230,9 +230,9 @@ async function compareOwnVersions(run: LinkRun): Promise<boolean> {
  * home, so the home has released it on purpose, and only compliance retention still counts. Any other lock may be
  * unknown to the home, and must not be weakened at all.
  */
-function losesLock({ bucket: { sites }, parts }: LinkRun, own: VersionRecord, home: VersionLock | undefined): boolean {
+function losesLock({ bucket: { sites }, deps }: LinkRun, own: VersionRecord, home: VersionLock | undefined): boolean {
   if (own.lock === undefined) return false;
-  const nowMs = parts.context.stamps.passedMs();
+  const nowMs = deps.context.stamps.passedMs();
   const isFromHome = own.homeEpoch === sites.epoch && (own.lock.lineage ?? sites.lineage) === sites.lineage;
   return isFromHome ? breaksCompliance(own.lock, home, nowMs) : weakens(own.lock, home, nowMs);
 }
@@ -271,7 +271,7 @@ async function addVersions(run: LinkRun): Promise<boolean> {
 
 async function* pagesOfSource(run: LinkRun, call: CallOptions): ReturnType<Pages> {
   let scan = present(run.link.scan, 'the state of the scan');
-  const maxContentBytes = scan.isFirst ? Math.min(maxContentBytesPerPage, run.parts.limits.maxLogBytes) : undefined;
+  const maxContentBytes = scan.isFirst ? Math.min(maxContentBytesPerPage, run.deps.limits.maxLogBytes) : undefined;
   for (;;) {
     const request = { after: scan.after, seen: scan.seen, maxContentBytes };
     const { versions, seen, isLast } = await run.ask(readVersions, request, call);
@@ -341,5 +341,5 @@ export async function isOutdatedVersion(run: LinkRun, error: unknown): Promise<b
   if (version === undefined) return false;
   const { states } = await run.ask(lookUpVersions, { versions: [version], classId: version.classId });
   if (states[0] !== 'stored') return true;
-  throw unreadableInSource(run.bucket.name, run.parts.source, version.key);
+  throw unreadableInSource(run.bucket.name, run.deps.source, version.key);
 }

@@ -40,13 +40,13 @@ export function sourceFor(bucket: ReplicatedBucket, site: string | undefined): s
 type Batch = { readonly keys: Set<string>; stored?: Promise<unknown> };
 
 export class UnseenWrites {
-  readonly #parts: SiteParts & { readonly catchUp: CatchUp };
+  readonly #deps: SiteParts & { readonly catchUp: CatchUp };
   /** The batches by bucket and site. Concurrent requests share a commit, because all of them change one record. */
   readonly #waiting = new Map<string, Batch>();
   readonly #committing = new Semaphore('commits of unseen writes', 1, Number.POSITIVE_INFINITY);
 
-  constructor(parts: SiteParts & { readonly catchUp: CatchUp }) {
-    this.#parts = parts;
+  constructor(deps: SiteParts & { readonly catchUp: CatchUp }) {
+    this.#deps = deps;
   }
 
   /** Runs steps 1 and 2. See `Replication.awaitForwarded`. */
@@ -65,8 +65,8 @@ export class UnseenWrites {
   }
 
   async #arrivesSoon({ bucket: name, site, isGrant }: ForwardedWrite, options: CallOptions): Promise<boolean> {
-    const parts = this.#parts;
-    using limit = deadline(parts.context.clock, maxWaitMs, `catching up with site ${site}`, options);
+    const deps = this.#deps;
+    using limit = deadline(deps.context.clock, maxWaitMs, `catching up with site ${site}`, options);
     const catchUp = async (bucket: BucketRecord) => {
       if (!isReplicated(bucket)) return true;
       // With `readsLatest`, each read catches up or goes to the home.
@@ -74,14 +74,14 @@ export class UnseenWrites {
       // A scan takes long, and may end at a position before the write.
       if (bucket.sites.isIncomplete === true) return false;
       const source = sourceFor(bucket, site);
-      if (source !== undefined) await parts.catchUp.withSite(bucket, source, limit);
+      if (source !== undefined) await deps.catchUp.withSite(bucket, source, limit);
       return true;
     };
-    return (await withCurrentRoles(parts, name, catchUp, limit).catch(throwIfBug)) === true;
+    return (await withCurrentRoles(deps, name, catchUp, limit).catch(throwIfBug)) === true;
   }
 
   async #record({ bucket: name, site, keys }: ForwardedWrite): Promise<void> {
-    const { context, stopping, onNewRoles } = this.#parts;
+    const { context, stopping, onNewRoles } = this.#deps;
     const added = { id: newId<string>(context.random), site, keys };
     const add = (bucket: BucketRecord) =>
       isReplicated(bucket) ? { ...bucket, unseenWrites: withUnseenWrites(bucket.unseenWrites ?? [], added) } : bucket;
@@ -91,19 +91,19 @@ export class UnseenWrites {
 }
 
 /** Starts the job of step 4 for the writes that `site` has answered. */
-export function watchUnseenWrites(parts: SiteParts, bucket: string, site: string): BackgroundJob {
+export function watchUnseenWrites(deps: SiteParts, bucket: string, site: string): BackgroundJob {
   const rules: JobRules = { on: 'coordinator', withOldCatalog: 'run', pauseMs, isUrgent: true, stalledAfterMs: dayMs };
-  const round: Round = (call) => forgetWhenSeen(parts, { bucket, site }, call).catch(ignorePassing);
-  return parts.runner.group({ subject: { bucket, site } }).every('unseen writes', rules, round);
+  const round: Round = (call) => forgetWhenSeen(deps, { bucket, site }, call).catch(ignorePassing);
+  return deps.runner.group({ subject: { bucket, site } }).every('unseen writes', rules, round);
 }
 
-async function forgetWhenSeen(parts: SiteParts, write: Omit<ForwardedWrite, 'keys'>, options: CallOptions) {
-  const { kv } = parts.context;
+async function forgetWhenSeen(deps: SiteParts, write: Omit<ForwardedWrite, 'keys'>, options: CallOptions) {
+  const { kv } = deps.context;
   const { record: bucket } = await findBucket(kv, write.bucket, options);
   const ids = new Set(bucket.unseenWrites?.filter(({ site }) => site === write.site).map(({ id }) => id));
   if (!isReplicated(bucket) || ids.size === 0) return;
   const site = sourceFor(bucket, write.site);
-  if (site !== undefined) await catchUpWith({ parts, bucket, site }, options);
+  if (site !== undefined) await catchUpWith({ deps, bucket, site }, options);
   const remove = (now: BucketRecord) => {
     const left = now.unseenWrites?.filter(({ id }) => !ids.has(id)) ?? [];
     return { ...now, unseenWrites: left.length === 0 ? undefined : left };

@@ -30,7 +30,7 @@ import { hasLosses, withDeletion, withNewObjects } from './losses.ts';
 import type { SiteParts } from './parts.ts';
 
 /** The copy whose versions change. A run of a link has these fields. */
-type Receiver = { readonly parts: SiteParts; readonly bucket: BucketRecord; readonly call: CallOptions };
+type Receiver = { readonly deps: SiteParts; readonly bucket: BucketRecord; readonly call: CallOptions };
 
 /** A version that a change has added or removed, as this site stores it. */
 export type Effect = { readonly version: VersionRecord; readonly isRemoval: boolean };
@@ -44,7 +44,7 @@ const nothing: Keeping = { expect: [], put: [] };
  */
 export async function planKeeping(run: Receiver, effects: readonly Effect[]): Promise<Keeping> {
   if (effects.length === 0) return nothing;
-  const { context, limits, isSpaceNeeded } = run.parts;
+  const { context, limits, isSpaceNeeded } = run.deps;
   const { id } = run.bucket;
   const nowMs = context.stamps.nowMs();
   const stored = await readRecord(context.kv, tallyCodec, tallyKey(id), run.call);
@@ -85,12 +85,12 @@ export async function planKeeping(run: Receiver, effects: readonly Effect[]): Pr
 }
 
 /** Reads enough versions of each key to know the current one after all its removals. */
-async function readHistories({ parts, bucket, call }: Receiver, effects: readonly Effect[]) {
+async function readHistories({ deps, bucket, call }: Receiver, effects: readonly Effect[]) {
   const read = async ([key, own]: [string, readonly Effect[]]): Promise<[string, VersionRecord[]]> => {
     const pageSize = 1 + own.filter(({ isRemoval }) => isRemoval).length;
     const range = { ...versionsOf(bucket.id, key), pageSize };
     const newest: VersionRecord[] = [];
-    for await (const { record } of scanRecords(parts.context.kv, versionCodec, range, call)) {
+    for await (const { record } of scanRecords(deps.context.kv, versionCodec, range, call)) {
       newest.push(record);
       if (newest.length === pageSize) break;
     }
@@ -141,9 +141,9 @@ function rotationCheck(run: Receiver): (key: string) => Promise<boolean> {
  * `keep` later commits. With fewer, the rule would keep them. With more, a backlog is being deleted, perhaps by a wrong
  * rule.
  */
-async function findNextToGo({ parts, bucket, call }: Receiver, folder: string, keep: number): Promise<Set<string>> {
+async function findNextToGo({ deps, bucket, call }: Receiver, folder: string, keep: number): Promise<Set<string>> {
   const query = { prefix: `${folder}${commitsFolder}`, delimiter: '/', after: '', limit: Math.min(1000, 2 * keep + 1) };
-  const { versions } = await listKeys(parts.context.kv, bucket, query, call);
+  const { versions } = await listKeys(deps.context.kv, bucket, query, call);
   const nameOf = ({ metadata }: ListedVersion) => metadata[checkpointField] ?? '';
   const kept = new Set(versions.slice(0, keep).map(nameOf));
   return new Set(versions.slice(keep).flatMap((commit) => [commit.key, nameOf(commit)])).difference(kept);

@@ -44,29 +44,29 @@ type Contact = { last?: { readonly isGood: boolean; readonly atMs: number }; run
 
 type Asking = { readonly site: string; readonly waitMs: number };
 
-type Parts = SiteParts & { readonly leases: Leases; readonly sets: SetKeepers };
+type Dependencies = SiteParts & { readonly leases: Leases; readonly sets: SetKeepers };
 
 /** The requests that wait for one bucket. They share one loop, which ends when `count` is 0. */
 type Waiters = { count: number; readonly ended: Promise<void> };
 
 export class Availability {
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   readonly #contacts: BoundedMap<string, Contact>;
   readonly #waiters = new Map<string, Waiters>();
   readonly #places = new TeamPlaces('requests that wait for a failover', maxWaiters);
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
-    this.#contacts = new BoundedMap(2 * parts.limits.maxBuckets);
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
+    this.#contacts = new BoundedMap(2 * deps.limits.maxBuckets);
   }
 
   /** See `Replication.whyUnwritable`. */
   async whyUnwritable(name: string, options: CallOptions): Promise<string | undefined> {
-    const { record: bucket } = await findBucket(this.#parts.context.kv, name, options);
+    const { record: bucket } = await findBucket(this.#deps.context.kv, name, options);
     if (bucket.sites?.dropped !== undefined) return `bucket ${name} is read-only in this site`;
     if (bucket.sites?.hold === 'restored') return `bucket ${name} was restored from an old copy in this site`;
     if (!isReplicated(bucket)) return undefined;
-    const unfit = isReplica(bucket) ? undefined : await whyUnfitFor(this.#parts, bucket, options);
+    const unfit = isReplica(bucket) ? undefined : await whyUnfitFor(this.#deps, bucket, options);
     if (unfit !== undefined) return unfit;
     const { home, self } = bucket.sites;
     if (targetSetOf(bucket.sites)?.standby === self) return `site ${home} is the home of bucket ${name}`;
@@ -86,21 +86,21 @@ export class Availability {
 
   /** See `Replication.whyNotActive`. */
   async whyNotActive(options: CallOptions): Promise<string | undefined> {
-    const pair = await readPair(this.#parts, options);
+    const pair = await readPair(this.#deps, options);
     if (pair === undefined) return 'this site belongs to no protected pair';
     if (!pair.isActive) return `site ${pair.partner} is the active site`;
     if (pair.sets.record.isTakingOver === true) return `this site is still taking over from site ${pair.partner}`;
     const problem = await this.#whyNotLeading(pair.partner, 'names', options);
     // The answer of the partner may have named another active site.
-    return (await readPair(this.#parts, options))?.isActive === true
+    return (await readPair(this.#deps, options))?.isActive === true
       ? problem
       : `site ${pair.partner} is the active site`;
   }
 
   async #whyNotLeading(standby: string, proof: Proof, options: CallOptions): Promise<string | undefined> {
-    const problem = await whyNotServing(await sidesWith(this.#parts, standby, options), options);
+    const problem = await whyNotServing(await sidesWith(this.#deps, standby, options), options);
     if (problem !== undefined) return problem;
-    const isCurrent = await this.#parts.leases.holds(standby, proof, { ...options, waitMs: trustMs });
+    const isCurrent = await this.#deps.leases.holds(standby, proof, { ...options, waitMs: trustMs });
     return isCurrent ? undefined : `site ${standby} may have taken over`;
   }
 
@@ -110,7 +110,7 @@ export class Availability {
    * has just failed to reach the home.
    */
   async awaitHome(name: string, options: CallOptions & { readonly hasFailed?: boolean }): Promise<void> {
-    const { kv, clock } = this.#parts.context;
+    const { kv, clock } = this.#deps.context;
     const { signal, hasFailed } = options;
     const { record: bucket } = await findBucket(kv, name, { signal });
     if (!this.#mayFailOver(bucket)) return;
@@ -134,7 +134,7 @@ export class Availability {
   }
 
   async #watch(name: string): Promise<void> {
-    const { context, stopping: signal } = this.#parts;
+    const { context, stopping: signal } = this.#deps;
     try {
       do {
         const { record: bucket } = await findBucket(context.kv, name, { signal });
@@ -150,14 +150,14 @@ export class Availability {
 
   /** Whether a recent probe was good. If none was, it waits up to `waitMs` for the next one. */
   async #reaches(bucket: ReplicatedBucket, { site, waitMs }: Asking, options: CallOptions) {
-    const { clock } = this.#parts.context;
+    const { clock } = this.#deps.context;
     const contact = this.#contactOf(bucket, site);
     const isGood = () => contact.last?.isGood === true && this.#ageMs(contact) < trustMs;
     // The probe begins before the last one is outdated, so that a steady stream of requests never waits for one.
     if (this.#ageMs(contact) >= pauseMs)
       contact.running ??= runForTeam(serverTeam, async () => {
-        const outcome = await probe({ parts: this.#parts, bucket, site }).catch((error: unknown) => {
-          if (toCopysetError(error).code === 'bug') this.#parts.log.error('A probe of a site failed.', { site, error });
+        const outcome = await probe({ deps: this.#deps, bucket, site }).catch((error: unknown) => {
+          if (toCopysetError(error).code === 'bug') this.#deps.log.error('A probe of a site failed.', { site, error });
           return false;
         });
         contact.last = { isGood: outcome, atMs: clock.monotonicMs() };
@@ -169,7 +169,7 @@ export class Availability {
   }
 
   #ageMs({ last }: Contact): number {
-    return this.#parts.context.clock.monotonicMs() - (last?.atMs ?? Number.NEGATIVE_INFINITY);
+    return this.#deps.context.clock.monotonicMs() - (last?.atMs ?? Number.NEGATIVE_INFINITY);
   }
 
   #contactOf({ id, sites }: ReplicatedBucket, site: string): Contact {
@@ -178,7 +178,7 @@ export class Availability {
   }
 
   #mayFailOver(bucket: BucketRecord): bucket is ReplicatedBucket {
-    if (!isReplicated(bucket) || !isReplica(bucket) || this.#parts.sets.isReleasedBy(bucket.sites.home)) return false;
+    if (!isReplicated(bucket) || !isReplica(bucket) || this.#deps.sets.isReleasedBy(bucket.sites.home)) return false;
     return bucket.sites.failsOverAutomatically === true && bucket.sites.standby?.state === 'ready';
   }
 }
@@ -193,10 +193,10 @@ function neededSite({ sites }: ReplicatedBucket): string | undefined {
 }
 
 /** Resolves with whether the site can do its part. */
-async function probe({ parts, bucket, site }: Partner): Promise<boolean> {
-  const call = { signal: parts.stopping };
-  const [copy] = (await askForCopies(parts, { site, buckets: [bucket], isForFailover: true }, call)) ?? [];
+async function probe({ deps, bucket, site }: Partner): Promise<boolean> {
+  const call = { signal: deps.stopping };
+  const [copy] = (await askForCopies(deps, { site, buckets: [bucket], isForFailover: true }, call)) ?? [];
   if (copy === undefined) return false;
-  await adoptNewerRoles(parts, bucket, copy.roles, call).catch(throwIfBug);
+  await adoptNewerRoles(deps, bucket, copy.roles, call).catch(throwIfBug);
   return site === bucket.sites.home ? copy.state === 'writing' : haveSameEpoch(copy.roles, bucket.sites);
 }

@@ -86,14 +86,14 @@ export type ForwarderOptions = {
 };
 
 /** Creates the replica's end. It rejects with `busy` if too many requests are being forwarded. */
-export function forwardToHomes(parts: ForwarderOptions): Forward {
+export function forwardToHomes(deps: ForwarderOptions): Forward {
   const places = {
     ofTeams: new TeamPlaces('forwarded requests', maxRequests),
     ofStrangers: new TeamPlaces('anonymous forwarded requests', maxRequests),
   };
   const lagging = new BoundedMap<string, true>(maxLaggingBuckets);
   const requireCurrent = async (bucket: string, site: string, call: CallOptions) => {
-    if (await parts.awaitForwarded({ bucket, site, keys: [], isGrant: true }, call)) return lagging.delete(bucket);
+    if (await deps.awaitForwarded({ bucket, site, keys: [], isGrant: true }, call)) return lagging.delete(bucket);
     lagging.set(bucket, true);
     throw laggingError(bucket);
   };
@@ -104,14 +104,14 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
     held.defer(() => call.abort(undefined));
     // The home must know this site's earlier writes, such as the data files that a conditional commit names.
     const { site } = request;
-    if (options.changes !== undefined) await parts.flush(options.changes, { site, signal: call.signal });
+    if (options.changes !== undefined) await deps.flush(options.changes, { site, signal: call.signal });
     const locked = options.asksForLock === true ? options.changes : undefined;
     // A client that retries would otherwise keep a lock that it cannot get from the clients of other sites.
     if (locked !== undefined && lagging.has(locked)) await requireCurrent(locked, site, { signal: call.signal });
     const wanted = Promise.withResolvers<void>();
     if (options.body === 'at once') wanted.resolve();
     const upload = (options.body ?? 'none') === 'none' ? undefined : bytesOf(body, wanted.promise);
-    const stream = parts.peers.call(site, method, requestCodec.encode({ ...request, fullTeams }), {
+    const stream = deps.peers.call(site, method, requestCodec.encode({ ...request, fullTeams }), {
       signal: call.signal,
       upload,
       reachMs,
@@ -123,11 +123,11 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
     // A slow operation begins its reply before it has ended. Such a reply has no length.
     const isLate = status === 200 && headers['content-length'] === undefined;
     if (locked !== undefined && status === 200) await requireCurrent(locked, site, { signal: call.signal });
-    else if (!isLate) await awaitResult(parts, { ...head, site }, options);
+    else if (!isLate) await awaitResult(deps, { ...head, site }, options);
     const pieces = async function* () {
       yield rest;
       yield* { [Symbol.asyncIterator]: () => answer };
-      if (isLate) await awaitResult(parts, { ...head, site }, options);
+      if (isLate) await awaitResult(deps, { ...head, site }, options);
     };
     return { status, headers, plan, isDeferred, body: replyBody(pieces(), held.move()) };
   };
@@ -206,12 +206,12 @@ type Answer = Pick<ForwardedReply, 'status' | 'changedKeys'> & { readonly site: 
  * Makes sure that clients of this site will see the result of a forwarded write (step 4). That includes a failed
  * condition, because it reveals the state of the object, and the client usually reads the object next.
  */
-async function awaitResult(parts: ForwarderOptions, answer: Answer, options: ForwardOptions): Promise<void> {
+async function awaitResult(deps: ForwarderOptions, answer: Answer, options: ForwardOptions): Promise<void> {
   const { changes: bucket, changedKey, signal } = options;
   const { site, status, changedKeys: keys = changedKey === undefined ? [] : [changedKey] } = answer;
   const isDecided = status < 400 || status === 409 || status === 412 || (status === 404 && changedKey !== undefined);
   if (bucket === undefined || !isDecided) return;
-  await parts.awaitForwarded({ bucket, site, keys }, { signal });
+  await deps.awaitForwarded({ bucket, site, keys }, { signal });
 }
 
 /**

@@ -13,7 +13,7 @@ import { withCurrentRoles } from '../roles/agree.ts';
 import { deleteInPair } from '../roles/delete-bucket.ts';
 import { createBucket } from '../roles/names/create-bucket.ts';
 import { lookUpName } from '../roles/names/messages.ts';
-import { type NameParts, proveOrAsk } from '../roles/names/partner.ts';
+import { type NameDependencies, proveOrAsk } from '../roles/names/partner.ts';
 import { fetchCopy, listInPair, refuseIfReserved, settling } from '../roles/names/read-names.ts';
 import { nameIsElsewhere } from '../roles/names/reservations.ts';
 import { belongsToPair } from '../roles/protect.ts';
@@ -21,31 +21,31 @@ import type { RoleExchange } from '../roles/role-exchange.ts';
 import { withoutProof } from '../roles/sets/leases.ts';
 import type { Pair } from '../roles/sets/records.ts';
 
-type Parts = NameParts & { readonly exchange: RoleExchange };
+type Dependencies = NameDependencies & { readonly exchange: RoleExchange };
 
-export function pairBuckets(parts: Parts, store: ObjectStore) {
+export function pairBuckets(deps: Dependencies, store: ObjectStore) {
   return {
     createBucket: async (name, options = {}) => {
       const call = { signal: options.signal };
-      if ((await parts.readGroup(call))?.partner === undefined) return await store.createBucket(name, options);
-      const bucket = await newBucketRecord(parts.context, name, options);
-      const created = await createBucket(parts, { bucket }, call);
+      if ((await deps.readGroup(call))?.partner === undefined) return await store.createBucket(name, options);
+      const bucket = await newBucketRecord(deps.context, name, options);
+      const created = await createBucket(deps, { bucket }, call);
       const isCreatedHere =
-        created.sites === undefined || created.sites.self === (await parts.readGroup(call))?.self.name;
-      if (!isCreatedHere && choosesStorage(options)) await storeCopyAs(parts, { ...bucket, id: created.id }, call);
+        created.sites === undefined || created.sites.self === (await deps.readGroup(call))?.self.name;
+      if (!isCreatedHere && choosesStorage(options)) await storeCopyAs(deps, { ...bucket, id: created.id }, call);
       return bucketInfo(created);
     },
-    deleteBucket: (name, options = {}) => deleteBucket(parts, store, name, options),
+    deleteBucket: (name, options = {}) => deleteBucket(deps, store, name, options),
     listBuckets: async (options = {}) => {
       const { page = allBuckets, signal } = options;
-      const listed = parts.exchange.isAlone ? undefined : await listInPair(parts, page, { signal });
+      const listed = deps.exchange.isAlone ? undefined : await listInPair(deps, page, { signal });
       return listed ?? (await store.listBuckets(options));
     },
   } satisfies Partial<ObjectStore>;
 }
 
 /** Wraps `headBucket`, so that it shows no bucket that a failover could take back, and misses none of the pair. */
-export function headInPair(parts: Parts, head: ObjectStore['headBucket']): ObjectStore['headBucket'] {
+export function headInPair(deps: Dependencies, head: ObjectStore['headBucket']): ObjectStore['headBucket'] {
   return async (name, options) => {
     const call = { signal: options?.signal };
     let pause: ReturnType<typeof settling> | undefined;
@@ -54,22 +54,22 @@ export function headInPair(parts: Parts, head: ObjectStore['headBucket']): Objec
         const info = await head(name, options);
         if (info.isUnsettled !== true) return info;
       } catch (error) {
-        if (parts.exchange.isAlone || !isCopysetError(error, 'not_found')) throw error;
+        if (deps.exchange.isAlone || !isCopysetError(error, 'not_found')) throw error;
         if (proven !== undefined) {
-          await refuseIfReserved(parts, proven, name, call);
+          await refuseIfReserved(deps, proven, name, call);
           throw error;
         }
-        const { pair, answer } = await proveOrAsk(parts, { question: lookUpName, request: { name } }, call);
+        const { pair, answer } = await proveOrAsk(deps, { question: lookUpName, request: { name } }, call);
         if (pair === undefined) throw error;
         if (answer !== undefined) {
           if (answer.isOnlyThere === true) throw nameIsElsewhere(name, pair.partner, 'site.not_home');
           if (answer.bucket === undefined) throw error;
-          if (!(await fetchCopy(parts, answer.bucket, pair.partner, call))) throw withoutProof(pair.partner);
+          if (!(await fetchCopy(deps, answer.bucket, pair.partner, call))) throw withoutProof(pair.partner);
         }
         proven = pair;
         continue;
       }
-      pause ??= settling(parts, call);
+      pause ??= settling(deps, call);
       await pause(name);
       proven = undefined;
     }
@@ -81,7 +81,7 @@ function choosesStorage({ set = {}, classId }: NewBucket): boolean {
 }
 
 /** Each site stores a bucket in its own way, so the options of a command apply in the site where it runs. */
-async function storeCopyAs({ context }: Parts, wanted: BucketRecord, options: CallOptions): Promise<void> {
+async function storeCopyAs({ context }: Dependencies, wanted: BucketRecord, options: CallOptions): Promise<void> {
   const { kv, stamps } = context;
   const { name, id } = wanted;
   const { blockBytes, ...placement } = storedAs(wanted);
@@ -90,26 +90,26 @@ async function storeCopyAs({ context }: Parts, wanted: BucketRecord, options: Ca
   await placeBucket(kv, name, { placement, stamp: stamps.next().stamp }, call);
 }
 
-async function deleteBucket(parts: Parts, store: ObjectStore, name: string, options: BucketCall): Promise<void> {
+async function deleteBucket(deps: Dependencies, store: ObjectStore, name: string, options: BucketCall): Promise<void> {
   const call = { signal: options.signal };
-  const group = await parts.readGroup(call);
+  const group = await deps.readGroup(call);
   if (group === undefined) return await store.deleteBucket(name, options);
   // The id is fixed now, so that a repeated attempt cannot delete a bucket that has taken the name meanwhile.
-  const { id } = (await findBucket(parts.context.kv, name, options)).record;
+  const { id } = (await findBucket(deps.context.kv, name, options)).record;
   const same = { ...call, bucketIds: new Map([[name, id]]) };
-  const pause = settling(parts, call);
+  const pause = settling(deps, call);
   const attempt = async () => {
-    let { record: bucket } = await findBucket(parts.context.kv, name, same);
+    let { record: bucket } = await findBucket(deps.context.kv, name, same);
     // Of two requests, only the one that has marked the bucket deletes it.
     while (isUnsettled(bucket)) {
       await pause(name);
-      bucket = (await findBucket(parts.context.kv, name, same)).record;
+      bucket = (await findBucket(deps.context.kv, name, same)).record;
     }
-    if (isReplicated(bucket) && belongsToPair(bucket, group)) return await deleteInPair(parts, bucket, call);
+    if (isReplicated(bucket) && belongsToPair(bucket, group)) return await deleteInPair(deps, bucket, call);
     await store.deleteBucket(name, same).catch((error: unknown) => {
       const wasJustProtected = !isReplicated(bucket) && isCopysetError(error) && error.details.what === 'replicated';
       throw wasJustProtected ? rolesChanged(name) : error;
     });
   };
-  await withCurrentRoles(parts, name, attempt, call);
+  await withCurrentRoles(deps, name, attempt, call);
 }

@@ -15,7 +15,7 @@ import { maxSilenceMs } from '../roles/sets/arbiter.ts';
 import { type Leases, maxProofWaitMs, withoutProof } from '../roles/sets/leases.ts';
 import { readPair } from '../roles/sets/records.ts';
 
-type Parts = SiteParts & { readonly leases: Leases };
+type Dependencies = SiteParts & { readonly leases: Leases };
 
 /** A greeting of a site that has lost power hangs for long, so the wait for it ends to look at the set again. */
 const maxAskMs = 1_000;
@@ -25,19 +25,19 @@ const maxKnownChanges = 10_000;
 const changeOf = ({ changed }: AccessKeyRecord) => `${changed?.home} ${changed?.atMs}`;
 
 export class PairKeys {
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   /** The changes of keys that need no further confirmation. */
   readonly #settled = new BoundedMap<string, true>(maxKnownChanges);
   /** Anybody can send an unknown key, so all such requests share their calls. */
   readonly #check = shareNextCall((options) => this.#checkLookups(options));
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
   /** See `Replication.confirmKeys`. */
   async confirm(options: CallOptions): Promise<void> {
-    const { clock } = this.#parts.context;
+    const { clock } = this.#deps.context;
     const beganMs = clock.monotonicMs();
     for (let partner = await this.#findDoubt(options); partner !== undefined;) {
       const waitedMs = clock.monotonicMs() - beganMs;
@@ -47,8 +47,8 @@ export class PairKeys {
         throw new CopysetError('site.unreachable', message, { details: { hint } });
       }
       // A set whose buckets all wait for the standby is released only on demand.
-      if (waitedMs >= maxSilenceMs && (await readPair(this.#parts, options))?.isActive === true)
-        await tryRelease(this.#parts, partner, options);
+      if (waitedMs >= maxSilenceMs && (await readPair(this.#deps, options))?.isActive === true)
+        await tryRelease(this.#deps, partner, options);
       await clock.sleep(pollMs, options);
       partner = await this.#findDoubt(options);
     }
@@ -62,16 +62,16 @@ export class PairKeys {
     if (isConfirmed) for (const key of chain) this.#settled.set(changeOf(key), true);
     if (partner === undefined || chain.length > 0) return chain;
     // The partner may have created the key without this site.
-    const { leases } = this.#parts;
+    const { leases } = this.#deps;
     const isCurrent = await leases.holds(partner, 'names', { ...options, waitMs: maxAskMs, untilRefused: true });
-    if (!isCurrent && !(await refreshKeys(this.#parts, partner, options))) throw withoutProof(partner);
+    if (!isCurrent && !(await refreshKeys(this.#deps, partner, options))) throw withoutProof(partner);
     return await store.findKeyChain(id, options);
   }
 
   /** The result names the partner unless a third site decides the keys. */
   async #checkLookups(options: CallOptions): Promise<{ readonly partner?: string; readonly isConfirmed: boolean }> {
-    const { leases, context } = this.#parts;
-    const { self, home, partner } = (await this.#parts.readGroup(options)) ?? {};
+    const { leases, context } = this.#deps;
+    const { self, home, partner } = (await this.#deps.readGroup(options)) ?? {};
     if (partner === undefined || (home !== partner && home !== self?.name)) return { isConfirmed: true };
     if (home === partner) return { partner, isConfirmed: true };
     const endMs = context.clock.monotonicMs() + maxProofWaitMs;
@@ -86,16 +86,16 @@ export class PairKeys {
 
   /** Works like `#findLacking`, but also names a partner that may have changed keys without this site. */
   async #findDoubt(options: CallOptions): Promise<string | undefined> {
-    const partner = (await readPair(this.#parts, options))?.partner;
+    const partner = (await readPair(this.#deps, options))?.partner;
     if (partner === undefined) return undefined;
-    const hasProof = await this.#parts.leases.holds(partner, 'names', { ...options, waitMs: maxAskMs });
-    return hasProof || (await refreshKeys(this.#parts, partner, options)) ? await this.#findLacking(options) : partner;
+    const hasProof = await this.#deps.leases.holds(partner, 'names', { ...options, waitMs: maxAskMs });
+    return hasProof || (await refreshKeys(this.#deps, partner, options)) ? await this.#findLacking(options) : partner;
   }
 
   /** Resolves with the partner's name unless the changes that this site has made would survive a failover. */
   async #findLacking(options: CallOptions): Promise<string | undefined> {
-    const { accessKeys, context } = this.#parts;
-    const pair = await readPair(this.#parts, options);
+    const { accessKeys, context } = this.#deps;
+    const pair = await readPair(this.#deps, options);
     if (pair === undefined || accessKeys === undefined) return undefined;
     if (pair.isActive && pair.sets.record.state === 'released') return undefined;
     using limit = deadline(context.clock, maxAskMs, `the answer of site ${pair.partner}`, options);

@@ -7,7 +7,7 @@ import type { SiteParts } from '../protocol/parts.ts';
 import { type Leases, maxProofWaitMs, withoutProof } from '../roles/sets/leases.ts';
 import { isReady } from '../roles/sets/records.ts';
 
-type Parts = SiteParts & { readonly leases: Leases };
+type Dependencies = SiteParts & { readonly leases: Leases };
 
 /** A home looks this often at whether it has been replaced, and a standby waits this long before it forwards. */
 const waitMs = 500;
@@ -16,8 +16,12 @@ const waitMs = 500;
  * Resolves with whether this site may answer from its copy. If not, the home must answer. A home waits for its proof,
  * and rejects with `site.unreachable` if none arrives. Whatever the answer rests on must be read afterwards.
  */
-export async function mayAnswerFor(parts: Parts, found: ReplicatedBucket, { signal }: CallOptions): Promise<boolean> {
-  const { leases, context } = parts;
+export async function mayAnswerFor(
+  deps: Dependencies,
+  found: ReplicatedBucket,
+  { signal }: CallOptions,
+): Promise<boolean> {
+  const { leases, context } = deps;
   const sinceMs = context.clock.monotonicMs();
   for (let bucket = found; ;) {
     const { self } = bucket.sites;

@@ -32,26 +32,26 @@ export type Offer = {
  * becomes a replica again only if it is empty or with `force`. Its scan stops if it has versions of its own. Rejects
  * with `already_exists` if another bucket than a placeholder has the name.
  */
-export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallOptions): Promise<void> {
+export async function acceptOffer(deps: SiteParts, offer: Offer, options: CallOptions): Promise<void> {
   const { bucket: offered, self, from, onlyChecks, force } = offer;
-  const { kv } = parts.context;
+  const { kv } = deps.context;
   const { name, id } = offered;
   checkBucketName(name);
   if (offered.sites?.home !== from || !offered.sites.replicas.includes(self.name))
     throw new CopysetError('site.refused', `Site ${from} offered a bucket that it does not replicate to ${self.name}`);
   const roles = onlyRoles(offered.sites);
-  if (roles.failsOverAutomatically === true && roles.standby?.site === self.name && parts.arbiter === undefined)
+  if (roles.failsOverAutomatically === true && roles.standby?.site === self.name && deps.arbiter === undefined)
     throw new CopysetError('request.invalid', `Site ${self.name} has no arbiter. ${needsArbiter}`);
   // If the roles list this site as a writer, the ticket belongs to an earlier copy, whose log is gone.
   const spentTicket = ticketOf(roles, self.name);
   const sites = { ...roles, self: self.name, selfNumber: self.number, spentTicket, isIncomplete: true };
   const placeholder = await findPlaceholder(kv, name, options);
   if (placeholder !== undefined && onlyChecks === true) {
-    if (await keepsPlaceholder(parts, offer, options)) throw nameTaken(name, self.name);
-    return await requireRoom(parts, self, options);
+    if (await keepsPlaceholder(deps, offer, options)) throw nameTaken(name, self.name);
+    return await requireRoom(deps, self, options);
   }
   if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
-  const created = await copyOf(parts, offered, placeholder, options);
+  const created = await copyOf(deps, offered, placeholder, options);
   const key = bucketKey(name);
   const attempt = async () => {
     const stored = await readRecord(kv, bucketCodec, key, options);
@@ -61,7 +61,7 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
     if (own.id !== id) throw nameTaken(name, self.name);
     const isWelcome = isKnown || force === true || (own.sites !== undefined && takesBack(roles, own.sites));
     if (!isWelcome && !(await isEmpty(kv, own, options))) throw independentCopy(name, self.name);
-    if (!isKnown && onlyChecks === true) await requireRoom(parts, self, options);
+    if (!isKnown && onlyChecks === true) await requireRoom(deps, self, options);
     if (isKnown || onlyChecks === true) return { commit: {}, value: own };
     const value = { ...own, ...sharedSettings(offered), sites };
     const stale = sitesOf(roles).flatMap((site) => [
@@ -74,8 +74,8 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
   };
   const bucket = await transact(kv, attempt, options);
   if (onlyChecks === true) return;
-  await adoptNewerRoles(parts, bucket, roles, options);
-  parts.onNewRoles();
+  await adoptNewerRoles(deps, bucket, roles, options);
+  deps.onNewRoles();
 }
 
 /**
@@ -104,9 +104,9 @@ export async function copyOf(
  * Both sites of a protected pair offer their buckets at the same time. If each gave way to the other's placeholder,
  * the name would get two homes. So the site with the lower number keeps its own.
  */
-async function keepsPlaceholder(parts: SiteParts, { bucket, self, from }: Offer, options: CallOptions) {
+async function keepsPlaceholder(deps: SiteParts, { bucket, self, from }: Offer, options: CallOptions) {
   if (bucket.isFromOption !== true || self.number > (bucket.sites?.selfNumber ?? 0)) return false;
-  return (await parts.readGroup(options))?.partner === from;
+  return (await deps.readGroup(options))?.partner === from;
 }
 
 export async function requireRoom({ context, limits }: SiteParts, { name }: Peer, options: CallOptions): Promise<void> {

@@ -15,7 +15,7 @@ import { haveRolesChanged, homeWasRestored, notShared, rolesChanged } from '../p
 import { adoptNewerRoles, findSame } from './store-roles.ts';
 
 /** The other site of a call about a bucket. */
-export type Partner = { readonly parts: SiteParts; readonly bucket: ReplicatedBucket; readonly site: string };
+export type Partner = { readonly deps: SiteParts; readonly bucket: ReplicatedBucket; readonly site: string };
 
 const maxRoleChanges = 8;
 
@@ -29,10 +29,10 @@ export async function askAbout<Q, A>(
   request: Omit<Q, keyof BucketRequest>,
   options: PeerCallOptions,
 ): Promise<A> {
-  const { parts, bucket, site } = partner;
+  const { deps, bucket, site } = partner;
   const { name, id, sites: roles } = bucket;
   try {
-    return await ask({ peers: parts.peers, site }, question, { ...request, name, id, roles } as Q, options);
+    return await ask({ peers: deps.peers, site }, question, { ...request, name, id, roles } as Q, options);
   } catch (error) {
     throw await explainFailure(partner, error, options);
   }
@@ -42,13 +42,13 @@ export async function askAbout<Q, A>(
  * Resolves with the error to throw for a call that has failed. If the call failed because the roles differ, the two
  * sites first exchange their roles.
  */
-export async function explainFailure({ parts, bucket, site }: Partner, error: unknown, options: PeerCallOptions) {
+export async function explainFailure({ deps, bucket, site }: Partner, error: unknown, options: PeerCallOptions) {
   if (!haveRolesChanged(error)) return error;
   const { name, id, sites: roles } = bucket;
-  const to = { peers: parts.peers, site };
+  const to = { peers: deps.peers, site };
   const { copies } = await ask(to, readCopies, { buckets: [{ name, id, roles }], listsAll: false }, options);
   if (copies[0] === undefined) return notShared(name, site);
-  const { sites } = await adoptNewerRoles(parts, bucket, copies[0].roles, options);
+  const { sites } = await adoptNewerRoles(deps, bucket, copies[0].roles, options);
   // Another attempt can succeed only if this site's roles have changed, or if the partner has the same roles by now.
   const canAgree = sites !== undefined && (!haveSameRoles(sites, roles) || haveSameRoles(sites, copies[0].roles));
   return canAgree ? error : notShared(name, site);
@@ -58,9 +58,9 @@ export async function explainFailure({ parts, bucket, site }: Partner, error: un
  * Finds the bucket of a call from another site, and adopts the caller's roles if they are newer. Throws unless both
  * sites then have the same roles, and also if this site was restored.
  */
-export async function findAgreed(parts: SiteParts, request: BucketRequest, peer: Peer, options: CallOptions) {
-  const stored = await findSame(parts.context.kv, request, options);
-  const bucket = stored && (await adoptNewerRoles(parts, stored.record, request.roles, options));
+export async function findAgreed(deps: SiteParts, request: BucketRequest, peer: Peer, options: CallOptions) {
+  const stored = await findSame(deps.context.kv, request, options);
+  const bucket = stored && (await adoptNewerRoles(deps, stored.record, request.roles, options));
   if (bucket === undefined || !isReplicated(bucket) || !haveSameRoles(bucket.sites, request.roles))
     throw rolesChanged(request.name);
   const { sites, name } = bucket;

@@ -19,33 +19,33 @@ import { catchUpWith } from './catch-up.ts';
 import { adoptNewerRoles, changeSites } from './store-roles.ts';
 
 /** Runs step 1 if the roles list no usable ticket for this site, and otherwise steps 2 and 3. */
-export async function becomeWriter(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+export async function becomeWriter(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
   const { home, self, spentTicket } = bucket.sites;
-  const partner = { parts, bucket, site: home };
+  const partner = { deps, bucket, site: home };
   // This is step 2. It also runs before step 1, to prove that the link works. The other writers would otherwise keep
   // their tombstones for a site that cannot follow.
   await catchUpWith(partner, options);
   const ticket = ticketOf(bucket.sites, self);
   if (ticket === undefined || ticket === spentTicket) {
-    await adoptNewerRoles(parts, bucket, (await askAbout(partner, enlistWriter, {}, options)).roles, options);
+    await adoptNewerRoles(deps, bucket, (await askAbout(partner, enlistWriter, {}, options)).roles, options);
     return;
   }
   const plan = (sites: BucketSites) =>
     sites.isIncomplete === true || sites.spentTicket === ticket ? undefined : { sites: { ...sites, ticket } };
-  await changeSites(parts, bucket, plan, options);
+  await changeSites(deps, bucket, plan, options);
 }
 
 /** Creates the home's side of step 1. */
-export function serveEnlisting(parts: SiteParts): PeerMethod {
+export function serveEnlisting(deps: SiteParts): PeerMethod {
   return answering(enlistWriter, async (request, peer, options) => {
-    const bucket = await findAgreed(parts, request, peer, options);
+    const bucket = await findAgreed(deps, request, peer, options);
     const plan = (sites: BucketSites) => {
       requireHome({ ...bucket, sites });
       if (sites.writers === undefined || sites.isDraining === true) return undefined;
-      const added = { site: peer.name, ticket: newId<string>(parts.context.random) };
+      const added = { site: peer.name, ticket: newId<string>(deps.context.random) };
       const writers = [...sites.writers.filter(({ site }) => site !== peer.name), added];
       return { sites: { ...sites, writers, changeCount: sites.changeCount + 1 } };
     };
-    return { roles: (await changeSites(parts, bucket, plan, options)).sites };
+    return { roles: (await changeSites(deps, bucket, plan, options)).sites };
   });
 }

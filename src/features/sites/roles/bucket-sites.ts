@@ -34,24 +34,24 @@ type Request = {
 };
 
 /** See `Replication.replicate`. If it is interrupted, the same call finishes the work. */
-export function setRoles(parts: SiteParts, request: Request, options: ForcedOptions): Promise<void> {
-  const attempt = (record: BucketRecord) => trySetRoles(parts, record, request, options);
-  return withCurrentRoles(parts, request.name, attempt, { signal: options.signal });
+export function setRoles(deps: SiteParts, request: Request, options: ForcedOptions): Promise<void> {
+  const attempt = (record: BucketRecord) => trySetRoles(deps, record, request, options);
+  return withCurrentRoles(deps, request.name, attempt, { signal: options.signal });
 }
 
 /** Works like `setRoles` for the bucket as it was read. With `isDryRun`, it ends after the other sites' checks. */
 export async function trySetRoles(
-  parts: SiteParts,
+  deps: SiteParts,
   record: BucketRecord,
   { group, change, check }: Request,
   { force, isDryRun, ...options }: ForcedOptions & { readonly isDryRun?: boolean },
 ): Promise<void> {
-  const { context, peers } = parts;
+  const { context, peers } = deps;
   const plan = (bucket: BucketRecord) => {
     checkHome(bucket);
     check?.(bucket);
     const sites = changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(context.random) });
-    checkRoles(sites, { group, change, hasArbiter: parts.arbiter !== undefined });
+    checkRoles(sites, { group, change, hasArbiter: deps.arbiter !== undefined });
     if (sites.writers !== undefined) requireNoRules(bucket);
     return sites;
   };
@@ -59,7 +59,7 @@ export async function trySetRoles(
   const lossesOf = ({ name, sites: own }: BucketRecord, next: BucketSites) =>
     guaranteesLost(name, own && { ...own, replicas: own.replicas.filter((site) => isMember(group, site)) }, next);
   const planned = plan(record);
-  if (!isReplicated(record)) await requireRoom(parts, group.self, options);
+  if (!isReplicated(record)) await requireRoom(deps, group.self, options);
   const added = planned.replicas.filter((site) => record.sites?.replicas.includes(site) !== true);
   // Existing replicas get the offer too, in case an earlier call was interrupted. They need not be reachable, unless
   // the change turns on `readsLatest`: a replica that missed that would go on serving stale reads.
@@ -88,12 +88,12 @@ export async function trySetRoles(
   if (losses.length > 0) {
     // The refusal names everything that `--force` would accept.
     const refusals = await checkOffers().then(() => [], sentencesOfRefusal);
-    throw needsForce([...losses, ...(await standbyRisks(parts, record, planned, options)), ...refusals]);
+    throw needsForce([...losses, ...(await standbyRisks(deps, record, planned, options)), ...refusals]);
   }
   await checkOffers();
   if (isDryRun === true) return;
-  if (removesOnlyAtHome(record)) await requireSites(parts, added, options);
-  const drained = await collectWrites(parts, record, planned, { ...options, force });
+  if (removesOnlyAtHome(record)) await requireSites(deps, added, options);
+  const drained = await collectWrites(deps, record, planned, { ...options, force });
   const transition = async (bucket: BucketRecord) => {
     const sites = plan(bucket);
     if (bucket.sites !== undefined && haveSameRoles(bucket.sites, sites)) return undefined;
@@ -106,9 +106,9 @@ export async function trySetRoles(
     // A suspension is one step of many in a failover, so its `force` does not extend to the arbiter.
     const overrulesArbiter = force === true && change.suspendsStandby !== true;
     if (!isReplicated(bucket)) return { sites };
-    return { sites, also: await releaseStandby(parts, bucket, sites, { ...options, force: overrulesArbiter }) };
+    return { sites, also: await releaseStandby(deps, bucket, sites, { ...options, force: overrulesArbiter }) };
   };
-  await offerToAll(await storeSites(parts, record, transition, options), false);
+  await offerToAll(await storeSites(deps, record, transition, options), false);
 }
 
 function sentencesOfRefusal(error: unknown): string[] {
@@ -135,7 +135,7 @@ function leavingWriters(bucket: BucketRecord, next: BucketSites): string[] {
  * undefined if no writer loses its role.
  */
 export async function collectWrites(
-  parts: SiteParts,
+  deps: SiteParts,
   found: BucketRecord,
   next: BucketSites,
   { force, ...options }: ForcedOptions,
@@ -145,11 +145,11 @@ export async function collectWrites(
   const drain = (isDraining: true | undefined) => (sites: BucketSites) => ({
     sites: { ...sites, isDraining, changeCount: sites.changeCount + 1 },
   });
-  const bucket = await changeSites(parts, found, drain(true), options);
+  const bucket = await changeSites(deps, found, drain(true), options);
   for (const site of leaving)
-    await catchUpWith({ parts, bucket, site }, options).catch(async (error: unknown) => {
+    await catchUpWith({ deps, bucket, site }, options).catch(async (error: unknown) => {
       if (force === true && isSiteFailure(error)) return;
-      await changeSites(parts, bucket, drain(undefined), { signal: parts.stopping });
+      await changeSites(deps, bucket, drain(undefined), { signal: deps.stopping });
       if (!isSiteFailure(error)) throw error;
       throw needsForce([`Site ${site} may have writes that this site lacks, and they would never arrive.`]);
     });

@@ -49,9 +49,9 @@ const maxUnconfirmed = 32;
  * none or is scanning.
  */
 export async function catchUpWith(partner: Partner, options: CallOptions & { readonly coversAllWriters?: boolean }) {
-  const { parts, bucket, site } = partner;
+  const { deps, bucket, site } = partner;
   const { coversAllWriters, signal } = options;
-  const link = await readLink(parts.context.kv, bucket.id, site, { signal });
+  const link = await readLink(deps.context.kv, bucket.id, site, { signal });
   const request = { beginsScan: false, seen: link?.applied, coversAllWriters };
   const { seen, applied } = await askAbout(partner, readHead, request, { signal, reachMs });
   while ((await waitForLink(partner, seen.sequence, { signal })) === undefined);
@@ -66,8 +66,8 @@ export async function confirmAt(
   partner: Partner,
   { needsAllData, ...options }: CallOptions & { readonly needsAllData?: true },
 ): Promise<LogPosition> {
-  const { parts, bucket, site } = partner;
-  const { writer, context } = parts;
+  const { deps, bucket, site } = partner;
+  const { writer, context } = deps;
   const { end } = (await writer.open(bucket.id, options)).head.record;
   for (;;) {
     using limit = deadline(context.clock, roundMs + reachMs, `the answer of site ${site}`, options);
@@ -77,22 +77,22 @@ export async function confirmAt(
     if (applied.nonce === end.nonce) return end;
     // The partner is at another position. Either the log has grown meanwhile, or this site was restored.
     const head = (await writer.open(bucket.id, options)).head.record;
-    await checkPosition(parts, { bucket, head, position: applied }, options);
+    await checkPosition(deps, { bucket, head, position: applied }, options);
     return end;
   }
 }
 
 /** Creates the other end of `confirmAt`. */
-export function serveConfirmations(parts: SiteParts): PeerMethod {
+export function serveConfirmations(deps: SiteParts): PeerMethod {
   return answering(awaitPosition, async (request, peer, options) => {
-    const bucket = await findAgreed(parts, request, peer, options);
+    const bucket = await findAgreed(deps, request, peer, options);
     const { name, id, sites } = bucket;
-    await requireFit(parts, bucket, options);
-    if (request.needsAllData === true && (await parts.mayHaveLostObjects?.(options)) === true)
+    await requireFit(deps, bucket, options);
+    if (request.needsAllData === true && (await deps.mayHaveLostObjects?.(options)) === true)
       throw new CopysetError('site.refused', `Site ${sites.self} may have lost objects`);
-    const applied = await waitForLink({ parts, bucket, site: peer.name }, request.sequence, options);
+    const applied = await waitForLink({ deps, bucket, site: peer.name }, request.sequence, options);
     if (applied !== undefined) return { applied };
-    const link = await readLink(parts.context.kv, id, peer.name, options);
+    const link = await readLink(deps.context.kv, id, peer.name, options);
     if (link?.applied !== undefined && link.scan === undefined) return {};
     throw new CopysetError('site.unreachable', `Site ${sites.self} is still scanning bucket ${name}`);
   });
@@ -102,12 +102,12 @@ export function serveConfirmations(parts: SiteParts): PeerMethod {
  * Waits for up to `roundMs` until the link from the partner has reached `sequence`, and resolves with its position.
  * Resolves with undefined if the link works but needs more time. Throws if it has stopped or has lost contact.
  */
-async function waitForLink({ parts, bucket, site }: Partner, sequence: number, options: CallOptions) {
-  const { kv, clock } = parts.context;
+async function waitForLink({ deps, bucket, site }: Partner, sequence: number, options: CallOptions) {
+  const { kv, clock } = deps.context;
   const endMs = clock.monotonicMs() + roundMs;
   let firstContactMs: number | undefined;
   for (let pauseMs = pollMs.first; ; pauseMs = Math.min(pollMs.max, pauseMs * 1.5)) {
-    using progress = parts.signals.next(bucket.id);
+    using progress = deps.signals.next(bucket.id);
     const link = await readLink(kv, bucket.id, site, options);
     await findUnchanged(kv, bucket, options);
     if (link?.applied !== undefined && link.applied.sequence >= sequence && link.scan === undefined)
@@ -117,7 +117,7 @@ async function waitForLink({ parts, bucket, site }: Partner, sequence: number, o
     firstContactMs ??= report?.contactMs;
     if (clock.monotonicMs() >= endMs) {
       // A new contact proves that the link works, even if another node's clock has dated it.
-      if (report !== undefined && (report.contactMs !== firstContactMs || !isSilent(report, parts.wallMs())))
+      if (report !== undefined && (report.contactMs !== firstContactMs || !isSilent(report, deps.wallMs())))
         return undefined;
       throw new CopysetError('site.unreachable', `Site ${bucket.sites.self} has lost contact with site ${site}`);
     }
@@ -136,7 +136,7 @@ export function explainNeed({ bucket, site }: Partner): (cause: unknown) => neve
 
 /** Lets client requests wait for other sites. Requests that wait for the same thing share their calls. */
 export class CatchUp {
-  readonly #parts: SiteParts;
+  readonly #deps: SiteParts;
   readonly #calls = new SharedCalls();
   /** For each bucket, the number of waits for its standby that have failed since the last one succeeded. */
   readonly #unconfirmed = new Map<BucketId, number>();
@@ -144,8 +144,8 @@ export class CatchUp {
   /** For each bucket, the site that has confirmed last, and the nonce of the position that it has confirmed. */
   readonly #confirmed = new Map<BucketId, { readonly site: string; readonly nonce: string }>();
 
-  constructor(parts: SiteParts) {
-    this.#parts = parts;
+  constructor(deps: SiteParts) {
+    this.#deps = deps;
   }
 
   /** Catches up with every site that accepts writes. Rejects with `site.unreachable` if that fails or takes long. */
@@ -170,7 +170,7 @@ export class CatchUp {
           this.#unconfirmed.set(bucket.id, (this.#unconfirmed.get(bucket.id) ?? 0) + 1);
           throw error;
         });
-      await untilDoneOrReleased({ parts: this.#parts, bucket, site: standby.site }, confirm, options);
+      await untilDoneOrReleased({ deps: this.#deps, bucket, site: standby.site }, confirm, options);
     }
     this.#unconfirmed.delete(bucket.id);
   }
@@ -180,7 +180,7 @@ export class CatchUp {
    * up to date, but asks no other site.
    */
   async hasConfirmedAll(bucket: ReplicatedBucket, site: string, options: CallOptions): Promise<boolean> {
-    const { writer, context } = this.#parts;
+    const { writer, context } = this.#deps;
     const { nonce } = (await writer.open(bucket.id, options)).head.record.end;
     const last = this.#confirmed.get(bucket.id);
     if (last?.site === site && last.nonce === nonce) return true;
@@ -196,16 +196,16 @@ export class CatchUp {
   waitFor(bucket: ReplicatedBucket, site: string, options: CallOptions): Promise<void> {
     const work = async (partner: Partner, call: CallOptions) =>
       void this.#confirmed.set(bucket.id, { site, nonce: (await confirmAt(partner, call)).nonce });
-    return this.#share({ parts: this.#parts, bucket, site }, 'confirm', work, options);
+    return this.#share({ deps: this.#deps, bucket, site }, 'confirm', work, options);
   }
 
   #with(bucket: ReplicatedBucket, what: { site: string; coversAllWriters: boolean }, options: CallOptions) {
     const { site, coversAllWriters } = what;
     const work = async (partner: Partner, call: CallOptions) => {
-      using limit = deadline(this.#parts.context.clock, maxReadDelayMs, `catching up with site ${site}`, call);
+      using limit = deadline(this.#deps.context.clock, maxReadDelayMs, `catching up with site ${site}`, call);
       await catchUpWith(partner, { signal: limit.signal, coversAllWriters });
     };
-    return this.#share({ parts: this.#parts, bucket, site }, `catch up ${coversAllWriters}`, work, options);
+    return this.#share({ deps: this.#deps, bucket, site }, `catch up ${coversAllWriters}`, work, options);
   }
 
   #share(
@@ -218,7 +218,7 @@ export class CatchUp {
     const { epoch, epochSite, changeCount, ticket } = bucket.sites;
     const explain = explainNeed(partner);
     const key = [kind, site, bucket.id, epoch, epochSite, changeCount, ticket].join(' ');
-    return this.#calls.run(key, () => work(partner, { signal: this.#parts.stopping }).catch(explain), options);
+    return this.#calls.run(key, () => work(partner, { signal: this.#deps.stopping }).catch(explain), options);
   }
 }
 

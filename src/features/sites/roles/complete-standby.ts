@@ -52,29 +52,29 @@ export async function completeStandby(standby: Partner, options: CallOptions): P
 }
 
 /** Names the encryption keys that the standby lacks. They count only if no operator is there when it takes over. */
-export async function missingKeys({ parts, bucket, site }: Partner, options: CallOptions) {
+export async function missingKeys({ deps, bucket, site }: Partner, options: CallOptions) {
   const { failsOverAutomatically, standby } = bucket.sites;
   return failsOverAutomatically === true && standby?.site === site
-    ? await parts.keys.missingIn(site, options)
+    ? await deps.keys.missingIn(site, options)
     : undefined;
 }
 
 /** Runs one round of the job that notices when the keys of a ready standby begin to differ. */
-export async function demoteWithoutKeys(parts: SiteParts, options: CallOptions): Promise<void> {
-  const standbys = (await parts.context.buckets.where(isHome, options)).flatMap((bucket) => {
+export async function demoteWithoutKeys(deps: SiteParts, options: CallOptions): Promise<void> {
+  const standbys = (await deps.context.buckets.where(isHome, options)).flatMap((bucket) => {
     const { standby, failsOverAutomatically } = bucket.sites;
-    return standby?.state === 'ready' && failsOverAutomatically === true ? { parts, bucket, site: standby.site } : [];
+    return standby?.state === 'ready' && failsOverAutomatically === true ? { deps, bucket, site: standby.site } : [];
   });
   for (const [site, all] of Map.groupBy(standbys, (each) => each.site)) {
-    if ((await parts.keys.missingIn(site, options).catch(ignorePassing)) === undefined) continue;
+    if ((await deps.keys.missingIn(site, options).catch(ignorePassing)) === undefined) continue;
     for (const standby of all) await demoteStandby(standby, options).catch(ignorePassing);
   }
 }
 
 /** Puts the uploads, parts and locks that the standby lacks into the log, and resolves with their number. */
 export async function resendMissing(standby: Partner, options: CallOptions): Promise<number> {
-  const { parts, bucket } = standby;
-  const { kv } = parts.context;
+  const { deps, bucket } = standby;
+  const { kv } = deps.context;
   const uploads = () => scanRecords(kv, uploadCodec, uploadsIn(bucket.id), options);
   async function* partsOfUploads() {
     for await (const { record } of uploads()) yield* scanRecords(kv, partCodec, partsOf(record.id), options);
@@ -101,7 +101,7 @@ export async function resendMissing(standby: Partner, options: CallOptions): Pro
 
 /** The data goes first, because the writes of clients would wait while the link fetches it. */
 async function resendPart(standby: Partner, { key, record }: Stored<PartRecord>, options: CallOptions) {
-  const { kv } = standby.parts.context;
+  const { kv } = standby.deps.context;
   const owner = uploadKey(record.bucketId, record.key, record.uploadId);
   if ((await kv.get(key, options)) === undefined) return false;
   const data = { ...dataOf(record), wholeNumber: record.number };
@@ -124,8 +124,8 @@ type Repeat<R> = {
 };
 
 /** Writes a record again, with the flags that put it into the log. Resolves with false if it has ended meanwhile. */
-function logAgain<R>({ parts, bucket }: Partner, { codec, key, flags, owner }: Repeat<R>, options: CallOptions) {
-  const { kv } = parts.context;
+function logAgain<R>({ deps, bucket }: Partner, { codec, key, flags, owner }: Repeat<R>, options: CallOptions) {
+  const { kv } = deps.context;
   const attempt = async () => {
     const home = await findUnchanged(kv, bucket, options);
     requireHome(home.record);
@@ -139,10 +139,10 @@ function logAgain<R>({ parts, bucket }: Partner, { codec, key, flags, owner }: R
 }
 
 /** Creates the method with which a standby says what it has. */
-export function serveCopyLookups(parts: SiteParts): PeerMethod {
-  const { kv } = parts.context;
+export function serveCopyLookups(deps: SiteParts): PeerMethod {
+  const { kv } = deps.context;
   return answering(lookUpCopies, async (request, peer, { signal }) => {
-    const bucket = await findAgreed(parts, request, peer, { signal });
+    const bucket = await findAgreed(deps, request, peer, { signal });
     const store = (await readRecord(kv, storeCodec, storeKey, { signal }))?.record;
     const has = async (key: Uint8Array) => {
       const kind = String.fromCharCode(key[0] ?? 0);
@@ -165,8 +165,8 @@ export function isReadyAtHome(bucket: ReplicatedBucket, site: string): boolean {
 }
 
 /** Makes a ready standby `arming` again. Writes go on waiting for it, but it no longer takes over by itself. */
-export async function demoteStandby({ parts, bucket, site }: Partner, options: CallOptions): Promise<void> {
+export async function demoteStandby({ deps, bucket, site }: Partner, options: CallOptions): Promise<void> {
   const standby = { site, state: 'arming' } as const;
   const demote = (own: BucketSites) => ({ sites: { ...own, standby, changeCount: own.changeCount + 1 } });
-  await changeSites(parts, bucket, demote, options);
+  await changeSites(deps, bucket, demote, options);
 }

@@ -47,15 +47,15 @@ export async function askForCopies({ peers, context }: SiteParts, query: CopyQue
   return (await answer.catch(ignore))?.copies;
 }
 
-export function serveCopies(parts: SiteParts): PeerMethod {
-  const { kv } = parts.context;
+export function serveCopies(deps: SiteParts): PeerMethod {
+  const { kv } = deps.context;
   return answering(readCopies, async (query, peer, options) => {
     const { buckets, listsAll, listsUnshared, source, isForFailover } = query;
     // A site whose catalog is read-only could not even adopt the caller's roles.
-    if (isForFailover === true && parts.isCatalogReadOnly?.() === true)
+    if (isForFailover === true && deps.isCatalogReadOnly?.() === true)
       throw new CopysetError('read_only', 'the catalog is read-only');
     const found = new Map<string, BucketRecord>();
-    for (const bucket of listsAll ? await parts.context.buckets.where(isReplicated, options) : [])
+    for (const bucket of listsAll ? await deps.context.buckets.where(isReplicated, options) : [])
       if (listsUnshared === true || sitesOf(bucket.sites).includes(peer.name)) found.set(bucket.name, bucket);
     for (const request of buckets) {
       const listed = found.get(request.name);
@@ -63,20 +63,20 @@ export function serveCopies(parts: SiteParts): PeerMethod {
         continue;
       const stored = await findSame(kv, request, options);
       if (stored !== undefined)
-        found.set(request.name, await adoptNewerRoles(parts, stored.record, request.roles, options));
+        found.set(request.name, await adoptNewerRoles(deps, stored.record, request.roles, options));
     }
     const shared = [...found.values()].flatMap(({ sites, ...bucket }) => (sites ? { ...bucket, sites } : []));
     const describe = async (bucket: ReplicatedBucket) =>
-      isForFailover === true && !(await isFit(parts, bucket, options))
+      isForFailover === true && !(await isFit(deps, bucket, options))
         ? undefined
-        : await describeCopy(parts, bucket, source ?? peer.name, options);
+        : await describeCopy(deps, bucket, source ?? peer.name, options);
     return { copies: (await mapBounded(shared, copiesAtOnce, describe)).filter((copy) => copy !== undefined) };
   });
 }
 
 /** Describes this site's copy. The position and the floor are those of its link from `source`. */
-export async function describeCopy(parts: SiteParts, bucket: ReplicatedBucket, source: string, options: CallOptions) {
-  const { kv } = parts.context;
+export async function describeCopy(deps: SiteParts, bucket: ReplicatedBucket, source: string, options: CallOptions) {
+  const { kv } = deps.context;
   const { name, id, sites } = bucket;
   const { applied, appliedOfNext = 0 } = (await readLink(kv, id, source, options)) ?? {};
   const floor = isWriter(sites) ? (await readOwnReport(kv, bucket, source, options))?.record.floor : undefined;

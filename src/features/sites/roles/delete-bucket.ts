@@ -36,14 +36,14 @@ import { readPair } from './sets/records.ts';
 import { changeSites, findSame } from './store-roles.ts';
 
 /** Rejects with `site.unreachable` if the standby cannot do its part. The bucket may then still be deleted later. */
-export async function deleteInPair(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
-  const { kv } = parts.context;
+export async function deleteInPair(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+  const { kv } = deps.context;
   requireHome(bucket);
   await requireRemovable(kv, bucket, options);
   const site = standbyOf(bucket);
   // A mark that only the standby's return could settle would block the bucket until then.
-  const mayGoAlone = releasesLostStandby(bucket.sites) && (await readPair(parts, options))?.isActive === true;
-  if (!mayGoAlone && (await askForCopies(parts, { site, buckets: [bucket] }, options)) === undefined)
+  const mayGoAlone = releasesLostStandby(bucket.sites) && (await readPair(deps, options))?.isActive === true;
+  if (!mayGoAlone && (await askForCopies(deps, { site, buckets: [bucket] }, options)) === undefined)
     throw needsSite(site, new CopysetError('site.unreachable', 'It does not answer'));
   const mark = async (own: BucketSites) => {
     requireHome({ ...bucket, sites: own });
@@ -52,30 +52,30 @@ export async function deleteInPair(parts: SiteParts, bucket: ReplicatedBucket, o
     const sites = { ...own, isDeleting: true, changeCount: own.changeCount + 1 };
     return { sites, also: { expect: [emptyRange(versionsIn(bucket.id)), noLocks] } };
   };
-  await finishDeletion(parts, await changeSites(parts, bucket, mark, options), options);
+  await finishDeletion(deps, await changeSites(deps, bucket, mark, options), options);
 }
 
 /** Runs steps 2 and 3. */
-export async function finishDeletion(parts: SiteParts, marked: ReplicatedBucket, options: CallOptions): Promise<void> {
+export async function finishDeletion(deps: SiteParts, marked: ReplicatedBucket, options: CallOptions): Promise<void> {
   const site = standbyOf(marked);
   for (let bucket: BucketRecord | undefined = marked; bucket !== undefined;) {
     if (!isHome(bucket) || bucket.sites.isDeleting !== true)
       throw new CopysetError('site.not_home', `The deletion of bucket ${bucket.name} was cancelled; try again`);
-    const standby = { parts, bucket, site };
+    const standby = { deps, bucket, site };
     const tell = (call: CallOptions) => askAbout(standby, deleteCopy, {}, { ...call, reachMs });
     try {
-      const answer = await tellOrRelease(parts, { site, tell, mayGoAlone: releasesLostStandby(bucket.sites) }, options);
-      const also = answer === 'alone' ? (now: BucketRecord) => planNote(parts, now, options) : undefined;
-      return await removeCopy(parts, bucket, { ...options, also });
+      const answer = await tellOrRelease(deps, { site, tell, mayGoAlone: releasesLostStandby(bucket.sites) }, options);
+      const also = answer === 'alone' ? (now: BucketRecord) => planNote(deps, now, options) : undefined;
+      return await removeCopy(deps, bucket, { ...options, also });
     } catch (error) {
       if (!haveRolesChanged(error)) throw error;
     }
-    bucket = (await findSame(parts.context.kv, marked, options))?.record;
+    bucket = (await findSame(deps.context.kv, marked, options))?.record;
   }
 }
 
-async function planNote(parts: SiteParts, bucket: BucketRecord, options: CallOptions) {
-  const fence = whenAlone(await readPair(parts, options));
+async function planNote(deps: SiteParts, bucket: BucketRecord, options: CallOptions) {
+  const fence = whenAlone(await readPair(deps, options));
   if (fence === undefined || !isHome(bucket)) throw rolesChanged(bucket.name);
   const { name, id, sites } = bucket;
   const value = deletionNoteCodec.encode({ name, id, roles: onlyRoles(sites) });
@@ -87,16 +87,16 @@ function standbyOf({ sites }: ReplicatedBucket): string {
 }
 
 /** Creates the standby's end of step 2. A site without a copy has nothing to do. */
-export function serveDeletions(parts: SiteParts): PeerMethod {
+export function serveDeletions(deps: SiteParts): PeerMethod {
   return answering(deleteCopy, async (request, peer, options) => {
     try {
-      const bucket = await findAgreed(parts, request, peer, options);
+      const bucket = await findAgreed(deps, request, peer, options);
       if (bucket.sites.home !== peer.name)
         throw new CopysetError('site.refused', `Site ${peer.name} is not the home of bucket ${bucket.name}`);
-      await catchUpWith({ parts, bucket, site: peer.name }, options);
-      await removeCopy(parts, bucket, options);
+      await catchUpWith({ deps, bucket, site: peer.name }, options);
+      await removeCopy(deps, bucket, options);
     } catch (error) {
-      if ((await findSame(parts.context.kv, request, options)) !== undefined) throw error;
+      if ((await findSame(deps.context.kv, request, options)) !== undefined) throw error;
     }
     return {};
   });

@@ -17,10 +17,10 @@ type Position = { readonly bucket: ReplicatedBucket; readonly head: LogHead; rea
  * Judges the position of a reader that has the same roles. `head` must have been read after the position arrived. If
  * the log never had the position, this site records that it was restored, and the call rejects with `conflict`.
  */
-export async function checkPosition(parts: SiteParts, { bucket, head, position }: Position, options: CallOptions) {
-  const verdict = await judgePosition({ kv: parts.context.kv, bucket: bucket.id, head }, position, options);
+export async function checkPosition(deps: SiteParts, { bucket, head, position }: Position, options: CallOptions) {
+  const verdict = await judgePosition({ kv: deps.context.kv, bucket: bucket.id, head }, position, options);
   if (verdict !== 'foreign') return verdict;
-  await noteRestored(parts, bucket, options);
+  await noteRestored(deps, bucket, options);
   throw rolesChanged(bucket.name);
 }
 
@@ -30,13 +30,13 @@ type Floor = { readonly bucket: ReplicatedBucket; readonly site: string; readonl
  * Works like `checkPosition`, for the floor that `site` has recorded. This site was restored if it has read less of
  * that site's log than the floor says. See `LinkReport.floor`.
  */
-export async function checkFloor(parts: SiteParts, { bucket, site, floor }: Floor, options: CallOptions) {
+export async function checkFloor(deps: SiteParts, { bucket, site, floor }: Floor, options: CallOptions) {
   if (floor === undefined || !isWriter(bucket.sites)) return;
-  const { applied, scan } = (await readLink(parts.context.kv, bucket.id, site, options)) ?? {};
+  const { applied, scan } = (await readLink(deps.context.kv, bucket.id, site, options)) ?? {};
   // A floor is recorded only while this site is not scanning, and any later scan begins beyond the floor. A scan that
   // is exactly at the floor is therefore an earlier scan, which a restore has brought back.
   const minSequence = scan === undefined ? floor : floor + 1;
   if ((applied?.sequence ?? -1) >= minSequence) return;
-  await noteRestored(parts, bucket, options);
+  await noteRestored(deps, bucket, options);
   throw rolesChanged(bucket.name);
 }

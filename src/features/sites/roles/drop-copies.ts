@@ -29,13 +29,13 @@ export async function dropCopies({ context }: SiteParts, bucket: BucketRecord, o
  * Drops the copies if they would be wrong under the new roles, and returns what the commit of the roles must expect.
  */
 export async function dropCopiesFor(
-  parts: SiteParts,
+  deps: SiteParts,
   bucket: BucketRecord,
   after: BucketSites,
   options: CallOptions,
 ): Promise<Expectation[]> {
   if (bucket.sites === undefined || !isPassive(bucket) || keepsCopies(bucket.sites, after)) return [];
-  await dropCopies(parts, bucket, options);
+  await dropCopies(deps, bucket, options);
   return [emptyRange(uploadsIn(bucket.id))];
 }
 

@@ -24,11 +24,11 @@ import type { SiteParts } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { type CatchUp, reachMs } from './catch-up.ts';
 
-type Parts = SiteParts & { readonly catchUp: CatchUp };
+type Dependencies = SiteParts & { readonly catchUp: CatchUp };
 
 /** Rejects with `site.unreachable` if a site is missing, and with `conflict` if the roles have changed. */
 export async function enableObjectLock(
-  parts: Parts,
+  deps: Dependencies,
   bucket: ReplicatedBucket,
   setting: ObjectLockSetting,
   options: CallOptions,
@@ -40,18 +40,18 @@ export async function enableObjectLock(
       requireHome(now);
       return plan({ ...now, settingsCount: (now.settingsCount ?? 0) + 1 });
     };
-    return changeBucket(parts.context.kv, bucket.name, counted, call);
+    return changeBucket(deps.context.kv, bucket.name, counted, call);
   };
-  const waitForAll = () => Promise.all(replicas.map((site) => parts.catchUp.waitFor(bucket, site, options)));
+  const waitForAll = () => Promise.all(replicas.map((site) => deps.catchUp.waitFor(bucket, site, options)));
   requireHome(bucket);
   requireVersioning(bucket);
-  await requireSites(parts, replicas, options);
+  await requireSites(deps, replicas, options);
   const { lockPreparedAt } = await change(prepared, options);
   try {
     await waitForAll();
-    await parts.catchUp.withSources(bucket, options);
+    await deps.catchUp.withSources(bucket, options);
   } catch (error) {
-    await change((now) => ({ ...now, lockPreparedAt: undefined }), { signal: parts.stopping }).catch(throwIfBug);
+    await change((now) => ({ ...now, lockPreparedAt: undefined }), { signal: deps.stopping }).catch(throwIfBug);
     throw error;
   }
   const enabled = await change((now) => {

@@ -13,21 +13,21 @@ import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 
 /** Returns a sentence without its period that says why this site is unfit for the bucket, or undefined if it is fit. */
-export async function whyUnfitFor(parts: SiteParts, bucket: ReplicatedBucket, { signal }: CallOptions) {
+export async function whyUnfitFor(deps: SiteParts, bucket: ReplicatedBucket, { signal }: CallOptions) {
   const { name, sites, writeQuorum: quorum } = bucket;
   const because = (reason: string) =>
     `Site ${sites.self} cannot store bucket ${name}, because ${reason}. \`copyset status\` there says what to repair`;
-  if (parts.isCatalogReadOnly?.() === true) return because('its catalog is read-only');
-  const canWrite = await parts.context.blocks.canWrite(classOf(bucket), { quorum, signal });
+  if (deps.isCatalogReadOnly?.() === true) return because('its catalog is read-only');
+  const canWrite = await deps.context.blocks.canWrite(classOf(bucket), { quorum, signal });
   return canWrite ? undefined : because('too few of its volumes work');
 }
 
-export async function isFit(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<boolean> {
-  return (await whyUnfitFor(parts, bucket, options)) === undefined;
+export async function isFit(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<boolean> {
+  return (await whyUnfitFor(deps, bucket, options)) === undefined;
 }
 
 /** Rejects with `site.refused` unless this site is fit for the bucket. */
-export async function requireFit(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
-  const problem = await whyUnfitFor(parts, bucket, options);
+export async function requireFit(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+  const problem = await whyUnfitFor(deps, bucket, options);
   if (problem !== undefined) throw new CopysetError('site.refused', problem);
 }

@@ -25,23 +25,23 @@ import { surveyGroup } from './survey-group.ts';
  * Makes the buckets fit the list of sites. The group is read after the caller has read the buckets, so that a site
  * which has just joined is not mistaken for a removed site.
  */
-export async function followGroup(parts: SiteParts, buckets: readonly ReplicatedBucket[], options: CallOptions) {
+export async function followGroup(deps: SiteParts, buckets: readonly ReplicatedBucket[], options: CallOptions) {
   if (buckets.length === 0) return;
-  const read = () => parts.readGroup(options);
-  const group = (await read()) ?? (await readConfirmed(parts.context.kv, read, options));
+  const read = () => deps.readGroup(options);
+  const group = (await read()) ?? (await readConfirmed(deps.context.kv, read, options));
   for (const bucket of buckets) {
     const { self, selfNumber } = bucket.sites;
-    if (group?.self.name !== self || group.self.number !== selfNumber) await dropCopy(parts, bucket, options);
-    else if (sitesToDrop(bucket, group).length > 0) await dropSites(parts, bucket, group, options);
+    if (group?.self.name !== self || group.self.number !== selfNumber) await dropCopy(deps, bucket, options);
+    else if (sitesToDrop(bucket, group).length > 0) await dropSites(deps, bucket, group, options);
   }
 }
 
-function dropCopy(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<unknown> {
+function dropCopy(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<unknown> {
   const plan = (now: BucketRecord) =>
     isReplicated(now) && now.sites.selfNumber === bucket.sites.selfNumber
-      ? { sites: dropped(now.sites, now.sites, newId(parts.context.random)) }
+      ? { sites: dropped(now.sites, now.sites, newId(deps.context.random)) }
       : undefined;
-  return storeSites(parts, bucket, plan, options);
+  return storeSites(deps, bucket, plan, options);
 }
 
 function sitesToDrop(bucket: BucketRecord, group: GroupView): string[] {
@@ -51,23 +51,23 @@ function sitesToDrop(bucket: BucketRecord, group: GroupView): string[] {
   return replicas.filter((site) => !isMember(group, site) && mayGo(site));
 }
 
-function dropSites(parts: SiteParts, found: ReplicatedBucket, group: GroupView, options: CallOptions) {
+function dropSites(deps: SiteParts, found: ReplicatedBucket, group: GroupView, options: CallOptions) {
   const plan = async (bucket: BucketRecord) => {
     const gone = sitesToDrop(bucket, group);
     if (!isReplicated(bucket) || gone.length === 0) return undefined;
     const { standby, replicas } = bucket.sites;
     const losesStandby = standby !== undefined && gone.includes(standby.site);
-    if (losesStandby) parts.log.warn('A bucket has no standby, because that site was removed.', { bucket: found.name });
+    if (losesStandby) deps.log.warn('A bucket has no standby, because that site was removed.', { bucket: found.name });
     const change = { sites: replicas.filter((site) => !gone.includes(site)), ...(losesStandby && { standby: null }) };
-    const sites = changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(parts.context.random) });
-    return { sites, also: await releaseStandby(parts, bucket, sites, { ...options, force: true, isGone: true }) };
+    const sites = changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(deps.context.random) });
+    return { sites, also: await releaseStandby(deps, bucket, sites, { ...options, force: true, isGone: true }) };
   };
-  return storeSites(parts, found, plan, options);
+  return storeSites(deps, found, plan, options);
 }
 
 /** See `Replication.lossesWithout`. */
-export async function lossesWithout(parts: SiteParts, group: GroupView, site: string, options: CallOptions) {
-  const { buckets } = await surveyGroup(parts, group, options);
+export async function lossesWithout(deps: SiteParts, group: GroupView, site: string, options: CallOptions) {
+  const { buckets } = await surveyGroup(deps, group, options);
   const named = (some: readonly { readonly name: string }[]) => nameBuckets(some.map(({ name }) => ({ bucket: name })));
   const homeOf = buckets.filter(({ roles }) => roles.home === site);
   const standbyOf = buckets.filter(({ roles }) => roles.standby?.site === site);

@@ -44,10 +44,10 @@ export async function askLong<Q, A>(
   request: Omit<Q, keyof BucketRequest>,
   options: ProgressOptions,
 ): Promise<A> {
-  const { parts, bucket, site } = partner;
+  const { deps, bucket, site } = partner;
   const whole = { ...request, name: bucket.name, id: bucket.id, roles: bucket.sites } as Q;
   try {
-    return await askSiteLong({ peers: parts.peers, site }, question, whole, options);
+    return await askSiteLong({ peers: deps.peers, site }, question, whole, options);
   } catch (error) {
     throw await explainFailure(partner, error, { signal: options.signal });
   }

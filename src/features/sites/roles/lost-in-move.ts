@@ -24,8 +24,8 @@ export function inheritsAll({ bucket: { sites }, site }: Partner): boolean {
   return sites.standby?.site === site && sites.standby.state !== 'behind';
 }
 
-async function findLost({ parts, bucket }: Partner, options: CallOptions) {
-  const { kv } = parts.context;
+async function findLost({ deps, bucket }: Partner, options: CallOptions) {
+  const { kv } = deps.context;
   const lost = { uploads: 0, keys: [] as string[], logged: new Set<UploadId>() };
   // In a multi-primary bucket, the old home stays a writer, and keeps its uploads unless they need a lock.
   for await (const { record } of scanRecords(kv, uploadCodec, uploadsIn(bucket.id), options)) {
@@ -43,8 +43,8 @@ async function findLost({ parts, bucket }: Partner, options: CallOptions) {
  */
 export async function endLost(target: Partner, options: CallOptions & { readonly abortsUploads: boolean }) {
   if (inheritsAll(target)) return false;
-  const { parts, bucket, site } = target;
-  const { kv, stamps } = parts.context;
+  const { deps, bucket, site } = target;
+  const { kv, stamps } = deps.context;
   const call = { signal: options.signal };
   const { uploads, keys, logged, locks } = await findLost(target, call);
   if (uploads > 0 && !options.abortsUploads) {
@@ -61,11 +61,11 @@ export async function endLost(target: Partner, options: CallOptions & { readonly
 }
 
 /** Creates the method with which the home answers the preview of a move. */
-export function servePreviews(parts: SiteParts): PeerMethod {
+export function servePreviews(deps: SiteParts): PeerMethod {
   return answering(readLostInMove, async (request, peer, { signal }) => {
-    const bucket = await findAgreed(parts, request, peer, { signal });
+    const bucket = await findAgreed(deps, request, peer, { signal });
     requireHome(bucket);
-    const target = { parts, bucket, site: peer.name };
+    const target = { deps, bucket, site: peer.name };
     if (inheritsAll(target)) return { uploads: 0, keys: [], locks: 0 };
     const { uploads, keys, locks } = await findLost(target, { signal });
     return { uploads, keys, locks: locks.length };

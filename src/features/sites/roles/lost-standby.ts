@@ -33,8 +33,8 @@ const maxCountedMs = maxSilenceMs / 2;
  * be released.
  */
 export async function untilDoneOrReleased(standby: Partner, call: Call, options: CallOptions): Promise<void> {
-  const { parts, bucket } = standby;
-  const { clock, kv } = parts.context;
+  const { deps, bucket } = standby;
+  const { clock, kv } = deps.context;
   if (!releasesLostStandby(bucket.sites)) return void (await call(options));
   let failingSinceMs: number | undefined;
   for (;;) {
@@ -52,8 +52,8 @@ export async function untilDoneOrReleased(standby: Partner, call: Call, options:
 }
 
 /** A call to a site that has lost power hangs for long, so it is given up when another caller has released the site. */
-async function whileRolesLast({ parts, bucket }: Partner, call: Call, options: CallOptions): Promise<void> {
-  const { clock, kv } = parts.context;
+async function whileRolesLast({ deps, bucket }: Partner, call: Call, options: CallOptions): Promise<void> {
+  const { clock, kv } = deps.context;
   using abort = new LinkedAbort(options.signal);
   const calling = call({ signal: abort.signal });
   try {
@@ -78,13 +78,13 @@ async function release(standby: Partner, failure: CopysetError, options: CallOpt
 }
 
 /** Makes the writes to the bucket stop waiting for the standby. That needs the release of the bucket's whole set. */
-export async function releaseBucket({ parts, bucket, site }: Partner, options: CallOptions, error?: CopysetError) {
+export async function releaseBucket({ deps, bucket, site }: Partner, options: CallOptions, error?: CopysetError) {
   const plan = async (own: BucketSites) => {
     if (own.hold !== undefined) throw new CopysetError('conflict', 'This site accepts no writes at the moment');
-    await requireFit(parts, bucket, options);
+    await requireFit(deps, bucket, options);
     const sites = { ...own, standby: { site, state: 'behind' as const }, changeCount: own.changeCount + 1 };
-    return { sites, also: await releaseStandby(parts, bucket, sites, options) };
+    return { sites, also: await releaseStandby(deps, bucket, sites, options) };
   };
-  await changeSites(parts, bucket, plan, options);
-  parts.log.warn('A bucket is unprotected, because its standby has failed.', { bucket: bucket.name, error });
+  await changeSites(deps, bucket, plan, options);
+  deps.log.warn('A bucket is unprotected, because its standby has failed.', { bucket: bucket.name, error });
 }

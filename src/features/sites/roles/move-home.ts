@@ -41,15 +41,15 @@ export type MoveOptions = CallOptions & { readonly isTemporary: boolean; readonl
  * takes the next step towards becoming a writer, and the caller must call again.
  */
 export async function moveHere(
-  parts: SiteParts,
+  deps: SiteParts,
   bucket: ReplicatedBucket,
   { isTemporary, abortsUploads, ...options }: MoveOptions,
 ): Promise<void> {
-  const home = { parts, bucket, site: bucket.sites.home };
+  const home = { deps, bucket, site: bucket.sites.home };
   await closeInOn(home, options);
-  if (waitsToWrite(bucket.sites)) return await becomeWriter(parts, bucket, options);
+  if (waitsToWrite(bucket.sites)) return await becomeWriter(deps, bucket, options);
   const { roles } = await askAbout(home, requestHome, { isTemporary, abortsUploads }, options);
-  await adoptNewerRoles(parts, bucket, roles, options);
+  await adoptNewerRoles(deps, bucket, roles, options);
 }
 
 /**
@@ -57,7 +57,7 @@ export async function moveHere(
  * function catches up repeatedly, for as long as each round is quicker than the last.
  */
 async function closeInOn(home: Partner, options: CallOptions): Promise<void> {
-  const { clock } = home.parts.context;
+  const { clock } = home.deps.context;
   for (let earlierMs = Number.POSITIVE_INFINITY; ;) {
     const beganMs = clock.monotonicMs();
     await catchUpWith(home, options);
@@ -68,32 +68,32 @@ async function closeInOn(home: Partner, options: CallOptions): Promise<void> {
 }
 
 /** Creates the method with which the old home answers the request for a planned move. */
-export function serveMoves(parts: SiteParts): PeerMethod {
+export function serveMoves(deps: SiteParts): PeerMethod {
   return answering(requestHome, async (request, peer, options) => {
-    const found = await findAgreed(parts, request, peer, options);
+    const found = await findAgreed(deps, request, peer, options);
     requireHome(found);
-    const target = { parts, bucket: found, site: peer.name };
+    const target = { deps, bucket: found, site: peer.name };
     await requireKeys(target, options);
     if (inheritsAll(target)) await resendMissing(target, options);
     // A move to a third site takes the bucket out of its set. Writes need not be held back while that is released.
-    await releaseStandby(parts, found, { ...found.sites, home: peer.name }, options);
-    const holdUntilMs = Math.floor(parts.wallMs()) + 2 * maxMoveMs;
+    await releaseStandby(deps, found, { ...found.sites, home: peer.name }, options);
+    const holdUntilMs = Math.floor(deps.wallMs()) + 2 * maxMoveMs;
     const hold = (sites: BucketSites) => {
       requireHome({ ...found, sites });
       return { sites: { ...sites, hold: 'moving' as const, holdUntilMs } };
     };
-    const bucket = await changeSites(parts, found, hold, options);
+    const bucket = await changeSites(deps, found, hold, options);
     try {
-      using limit = deadline(parts.context.clock, maxMoveMs, `catching up in site ${peer.name}`, options);
+      using limit = deadline(deps.context.clock, maxMoveMs, `catching up in site ${peer.name}`, options);
       return {
-        roles: await handOver(parts, bucket, peer.name, {
+        roles: await handOver(deps, bucket, peer.name, {
           signal: limit.signal,
           isTemporary: request.isTemporary === true,
           abortsUploads: request.abortsUploads === true,
         }),
       };
     } catch (error) {
-      await cancelMove(parts, bucket, { signal: parts.stopping }).catch(throwIfBug);
+      await cancelMove(deps, bucket, { signal: deps.stopping }).catch(throwIfBug);
       throw error;
     }
   });
@@ -111,15 +111,15 @@ async function requireKeys(target: Partner, options: CallOptions): Promise<void>
 
 /** Runs steps 2 and 3 while writes are held back, and resolves with the new roles. */
 async function handOver(
-  parts: SiteParts,
+  deps: SiteParts,
   bucket: ReplicatedBucket,
   target: string,
   { isTemporary, abortsUploads, ...options }: MoveOptions,
 ) {
-  const { kv, random } = parts.context;
+  const { kv, random } = deps.context;
   for (let isFirst = true; ; isFirst = false) {
-    const end = await confirmAll(parts, bucket, target, options);
-    if (isFirst && (await endLost({ parts, bucket, site: target }, { ...options, abortsUploads }))) continue;
+    const end = await confirmAll(deps, bucket, target, options);
+    if (isFirst && (await endLost({ deps, bucket, site: target }, { ...options, abortsUploads }))) continue;
     const plan = async (own: BucketSites) => {
       if (!isSameMove(own, bucket.sites))
         throw new CopysetError('timeout', 'The move took too long, and was cancelled');
@@ -131,27 +131,27 @@ async function handOver(
       if (head?.record.end.nonce !== end.nonce) return undefined;
       // The old home becomes a replica at the position where the new home's log begins, so it needs no scan.
       const value = linkCodec.encode({ token: newId<string>(random), applied: end, appliedOfNext: 0 });
-      const { expect: released = [] } = await releaseStandby(parts, bucket, sites, options);
+      const { expect: released = [] } = await releaseStandby(deps, bucket, sites, options);
       return {
         sites,
         also: { expect: [unchanged(head), ...released], put: [{ key: linkKey(bucket.id, target), value }] },
       };
     };
-    const { sites } = await changeSites(parts, bucket, plan, options);
+    const { sites } = await changeSites(deps, bucket, plan, options);
     if (sites.home === target) return sites;
   }
 }
 
 /** Resolves with a position that covers all writes, and that the target and the standby have reached. */
-async function confirmAll(parts: SiteParts, bucket: ReplicatedBucket, target: string, options: CallOptions) {
+async function confirmAll(deps: SiteParts, bucket: ReplicatedBucket, target: string, options: CallOptions) {
   const { replicas, standby, writers } = bucket.sites;
-  using courtesy = deadline(parts.context.clock, courtesyMs, 'catching up', options);
+  using courtesy = deadline(deps.context.clock, courtesyMs, 'catching up', options);
   const confirm = (site: string): Promise<unknown> | undefined => {
-    if (site === standby?.site && standby.state !== 'behind') return confirmAt({ parts, bucket, site }, options);
-    return writers === undefined ? confirmAt({ parts, bucket, site }, courtesy).catch(throwIfBug) : undefined;
+    if (site === standby?.site && standby.state !== 'behind') return confirmAt({ deps, bucket, site }, options);
+    return writers === undefined ? confirmAt({ deps, bucket, site }, courtesy).catch(throwIfBug) : undefined;
   };
   const others = replicas.filter((site) => site !== target).map(confirm);
-  return (await Promise.all([confirmAt({ parts, bucket, site: target }, options), ...others]))[0];
+  return (await Promise.all([confirmAt({ deps, bucket, site: target }, options), ...others]))[0];
 }
 
 /** Whether the hold in `held` is still in force. The deadline tells one move from the next. */
@@ -160,8 +160,8 @@ function isSameMove(own: BucketSites, held: BucketSites): boolean {
 }
 
 /** Lets writes continue, unless the move has ended or another move has begun since `bucket` was read. */
-export async function cancelMove(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+export async function cancelMove(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
   const plan = (own: BucketSites) =>
     isSameMove(own, bucket.sites) ? { sites: { ...own, hold: undefined, holdUntilMs: undefined } } : undefined;
-  await changeSites(parts, bucket, plan, options);
+  await changeSites(deps, bucket, plan, options);
 }

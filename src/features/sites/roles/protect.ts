@@ -27,14 +27,14 @@ export function belongsToPair({ sites }: ReplicatedBucket, { self, partner }: Gr
 }
 
 /** Runs one round of the job. `status` reports the buckets that it cannot protect. */
-export async function protectBuckets(parts: SiteParts, group: GroupView, options: CallOptions): Promise<void> {
+export async function protectBuckets(deps: SiteParts, group: GroupView, options: CallOptions): Promise<void> {
   const { partner } = group;
   if (partner === undefined) return;
-  const missing = (await parts.context.buckets.all(options)).filter((each) => pairStateOf(each, partner) === 'missing');
+  const missing = (await deps.context.buckets.all(options)).filter((each) => pairStateOf(each, partner) === 'missing');
   // The buckets that are replicated already come first, because the limit does not stop them.
   for (const bucket of missing.toSorted((left, right) => Number(isReplicated(right)) - Number(isReplicated(left)))) {
-    using limit = deadline(parts.context.clock, maxAttemptMs, `the answer of site ${partner}`, options);
-    const error = await protect(parts, bucket, { ...group, partner }, { signal: limit.signal });
+    using limit = deadline(deps.context.clock, maxAttemptMs, `the answer of site ${partner}`, options);
+    const error = await protect(deps, bucket, { ...group, partner }, { signal: limit.signal });
     const stopsAll = isSiteFailure(error) ? error.code !== 'site.not_home' : isCopysetError(error, 'request.too_large');
     if (stopsAll || options.signal?.aborted === true) return;
   }
@@ -44,42 +44,42 @@ export async function protectBuckets(parts: SiteParts, group: GroupView, options
  * Gives the pair's buckets and its active role one site, because the balancer's site could not serve the other one's
  * buckets while the link is cut. It leaves alone the homes that an operator has chosen in both sites.
  */
-export async function gatherBuckets(parts: SiteParts, { self }: GroupView, options: CallOptions): Promise<void> {
-  const pair = await readPair(parts, options);
+export async function gatherBuckets(deps: SiteParts, { self }: GroupView, options: CallOptions): Promise<void> {
+  const pair = await readPair(deps, options);
   if (pair === undefined) return;
   const { partner, isActive, sets } = pair;
-  const theirs = await membersOf(parts, { home: partner, standby: self.name }, options);
+  const theirs = await membersOf(deps, { home: partner, standby: self.name }, options);
   if (isActive) {
     const move = { ...options, isTemporary: sets.record.isTemporary === true, abortsUploads: false };
     for (const bucket of theirs.filter((each) => each.sites.movesToActive === true && isReady(each)))
-      await moveHere(parts, bucket, move).catch(throwIfBug);
+      await moveHere(deps, bucket, move).catch(throwIfBug);
     return;
   }
   // The first active site was chosen by its number, and may have none of the buckets of an earlier release.
   const isPlaced = ({ sites }: ReplicatedBucket) => sites.movesToActive !== true;
   if (sets.record.term > 0 || theirs.some(isPlaced)) return;
-  const members = await membersOf(parts, { home: self.name, standby: partner }, options);
+  const members = await membersOf(deps, { home: self.name, standby: partner }, options);
   const own = members.filter(isPlaced);
   // A bucket that an operator has just moved here must not pull all others after it.
   const wasMoved = theirs.length > 0 && own.some(({ sites }) => sites.inherited !== undefined);
   if (own.length === 0 || wasMoved || sets.record.state !== 'ready') return;
   const move = own.some(({ sites }) => sites.former?.home === partner) ? 'planned' : 'for-good';
-  await becomeActive(parts, move, options).catch(throwIfBug);
+  await becomeActive(deps, move, options).catch(throwIfBug);
 }
 
 /** See `Replication.whyUnprotected`. */
-export async function whyUnprotected(parts: SiteParts, bucket: BucketRecord, options: CallOptions) {
-  const group = await parts.readGroup(options);
+export async function whyUnprotected(deps: SiteParts, bucket: BucketRecord, options: CallOptions) {
+  const group = await deps.readGroup(options);
   if (group?.partner === undefined) return undefined;
   const { partner } = group;
-  using limit = deadline(parts.context.clock, maxExplanationMs, `the answer of site ${partner}`, options);
-  const error = await protect(parts, bucket, { ...group, partner }, { signal: limit.signal, isDryRun: true });
+  using limit = deadline(deps.context.clock, maxExplanationMs, `the answer of site ${partner}`, options);
+  const error = await protect(deps, bucket, { ...group, partner }, { signal: limit.signal, isDryRun: true });
   return error === undefined || error.code === 'conflict' ? undefined : error.message.replace(/\.?$/, '.');
 }
 
 /** Resolves with the obstacle if there is one. It gives way to any change of the roles since the bucket was read. */
 async function protect(
-  parts: SiteParts,
+  deps: SiteParts,
   bucket: BucketRecord,
   group: GroupView & { readonly partner: string },
   options: CallOptions & { readonly isDryRun?: boolean },
@@ -94,7 +94,7 @@ async function protect(
     if (now.sites?.changeCount !== sites?.changeCount || now.sites?.epoch !== sites?.epoch) throw rolesChanged(name);
   };
   try {
-    await trySetRoles(parts, bucket, { group, name, change, check }, options);
+    await trySetRoles(deps, bucket, { group, name, change, check }, options);
     return undefined;
   } catch (error) {
     throwIfBug(error);

@@ -22,8 +22,8 @@ type Conditions = {
 };
 
 /** Resolves with the bucket's new record. */
-export function raiseEpoch(parts: SiteParts, bucket: ReplicatedBucket, conditions: Conditions, options: CallOptions) {
-  const { kv, random } = parts.context;
+export function raiseEpoch(deps: SiteParts, bucket: ReplicatedBucket, conditions: Conditions, options: CallOptions) {
+  const { kv, random } = deps.context;
   const { survivors, isLossless, lastEpoch = 0, claim } = conditions;
   const plan = async (own: BucketSites) => {
     if (own.isIncomplete === true) throw incomplete(bucket, own.hold === 'restored');
@@ -44,7 +44,7 @@ export function raiseEpoch(parts: SiteParts, bucket: ReplicatedBucket, condition
       also: { expect: [asRead(key, link), ...(claim ? [await claim()] : [])] },
     };
   };
-  return changeSites(parts, bucket, plan, options);
+  return changeSites(deps, bucket, plan, options);
 }
 
 /**

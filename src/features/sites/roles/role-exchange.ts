@@ -45,7 +45,7 @@ const pollMs = 20;
 export class RoleExchange {
   /** This field is undefined until the group has been read. Once it is true, it stays true. */
   #hasSeenGroup: boolean | undefined;
-  readonly #parts: SiteParts;
+  readonly #deps: SiteParts;
   readonly #startedMs: number;
   readonly #jobs = new Map<string, BackgroundJob>();
   /** The sites that this process has tried to reach, each with whether it has ever answered. */
@@ -54,9 +54,9 @@ export class RoleExchange {
   /** The names that the partner has last been told to reserve. */
   #sent: { readonly names: string | undefined; readonly atMs: number } | undefined;
 
-  constructor(parts: SiteParts) {
-    this.#parts = parts;
-    this.#startedMs = parts.context.clock.monotonicMs();
+  constructor(deps: SiteParts) {
+    this.#deps = deps;
+    this.#startedMs = deps.context.clock.monotonicMs();
   }
 
   /** Whether this site has been in no group since the process started, as far as this node knows. */
@@ -71,7 +71,7 @@ export class RoleExchange {
 
   /** Starts a job for each other site, and stops the jobs of sites that have left. Calls must not overlap. */
   async run(group: GroupView | undefined): Promise<void> {
-    const { runner } = this.#parts;
+    const { runner } = this.#deps;
     this.#hasSeenGroup ||= group !== undefined;
     const wanted = group?.sites.map(({ name }) => name).filter((name) => name !== group.self.name) ?? [];
     const unwanted = [...this.#jobs].filter(([site]) => !wanted.includes(site));
@@ -114,31 +114,31 @@ export class RoleExchange {
       site === sites.self || (needsAnswers ? this.hasHeardFrom(site) : this.#hasAnswered.has(site));
     let hasWaited = false;
     for (; this.#isStarting && !sitesOf(sites).every(isDone); hasWaited = true)
-      await this.#parts.context.clock.sleep(pollMs, options);
+      await this.#deps.context.clock.sleep(pollMs, options);
     return hasWaited;
   }
 
   get #isStarting(): boolean {
-    return this.#parts.context.clock.monotonicMs() - this.#startedMs < maxStartMs;
+    return this.#deps.context.clock.monotonicMs() - this.#startedMs < maxStartMs;
   }
 
   /** Resolves with the number of copies that it has compared. */
   async #round(site: string, options: CallOptions): Promise<number> {
-    const parts = this.#parts;
-    if (!parts.isCoordinator() && this.hasHeardFrom(site)) return 0;
+    const deps = this.#deps;
+    if (!deps.isCoordinator() && this.hasHeardFrom(site)) return 0;
     for (;;) {
-      const buckets = await parts.context.buckets.where(isReplicated, options);
+      const buckets = await deps.context.buckets.where(isReplicated, options);
       const shared = buckets.filter(({ sites }) => sitesOf(sites).includes(site));
-      const copies = await askForCopies(parts, { site, buckets: shared, listsAll: true }, options);
-      if (copies !== undefined && parts.isCoordinator())
+      const copies = await askForCopies(deps, { site, buckets: shared, listsAll: true }, options);
+      if (copies !== undefined && deps.isCoordinator())
         await this.#compareNames(site, shared, copies, options).catch(ignorePassing);
-      const compare = (copy: Copy) => compareCopy(parts, site, copy, options).catch(ignorePassing);
+      const compare = (copy: Copy) => compareCopy(deps, site, copy, options).catch(ignorePassing);
       await mapBounded(copies ?? [], copiesAtOnce, compare);
       const hasAnswered = copies !== undefined || this.hasHeardFrom(site);
       if (this.#hasAnswered.get(site) !== hasAnswered) this.#contacts += 1;
       this.#hasAnswered.set(site, hasAnswered);
       if (this.hasHeardFrom(site) || !this.#isStarting) return copies?.length ?? 0;
-      await parts.context.clock.sleep(startPauseMs, options);
+      await deps.context.clock.sleep(startPauseMs, options);
     }
   }
 
@@ -152,23 +152,23 @@ export class RoleExchange {
     copies: readonly Copy[],
     options: CallOptions,
   ) {
-    const parts = this.#parts;
-    const isPartner = (await parts.readGroup(options))?.partner === site;
+    const deps = this.#deps;
+    const isPartner = (await deps.readGroup(options))?.partner === site;
     const ids = new Set(copies.map(({ id }) => id));
     const lacking = shared.filter((bucket) => !ids.has(bucket.id) && isPaired(bucket, site));
     const known = new Set(shared.map(({ id }) => id));
-    for (const copy of copies) if (isPartner && !known.has(copy.id)) await noteIfDeleted(parts, site, copy, options);
+    for (const copy of copies) if (isPartner && !known.has(copy.id)) await noteIfDeleted(deps, site, copy, options);
     // After a forced failover, both sites may have gone on alone, and created the same name.
     const theirs = new Set(copies.filter(({ roles }) => roles.home === site).map(({ name }) => name));
     const twins = lacking.filter(({ name, sites }) => theirs.has(name) && sites.isEntering !== true);
-    const names = isPartner ? JSON.stringify(await listOwnNames(parts, site, options)) : undefined;
-    const nowMs = parts.context.clock.monotonicMs();
+    const names = isPartner ? JSON.stringify(await listOwnNames(deps, site, options)) : undefined;
+    const nowMs = deps.context.clock.monotonicMs();
     const isDue = isPartner && (names !== this.#sent?.names || nowMs - (this.#sent?.atMs ?? 0) > namesPauseMs);
     const differs = isPartner && lacking.length > 0;
-    if (!isDue && !differs && (await readNotes(parts, site, options)).length === 0) return;
-    if (!(await syncNames(parts, site, options)) || !isPartner) return;
+    if (!isDue && !differs && (await readNotes(deps, site, options)).length === 0) return;
+    if (!(await syncNames(deps, site, options)) || !isPartner) return;
     this.#sent = { names, atMs: nowMs };
-    for (const bucket of twins) await keepOutsideSet(parts, bucket, options).catch(ignorePassing);
+    for (const bucket of twins) await keepOutsideSet(deps, bucket, options).catch(ignorePassing);
   }
 }
 
@@ -176,16 +176,16 @@ export class RoleExchange {
  * Compares this site's copy with the copy in `site`. It adopts newer roles, creates a replica that is missing here, and
  * checks whether the other site's floor or position reveals that this site was restored.
  */
-async function compareCopy(parts: SiteParts, site: string, copy: Copy, options: CallOptions): Promise<void> {
-  const stored = (await readRecord(parts.context.kv, bucketCodec, bucketKey(copy.name), options))?.record;
-  const bucket = stored?.id === copy.id ? await adoptNewerRoles(parts, stored, copy.roles, options) : stored;
+async function compareCopy(deps: SiteParts, site: string, copy: Copy, options: CallOptions): Promise<void> {
+  const stored = (await readRecord(deps.context.kv, bucketCodec, bucketKey(copy.name), options))?.record;
+  const bucket = stored?.id === copy.id ? await adoptNewerRoles(deps, stored, copy.roles, options) : stored;
   if (bucket?.id !== copy.id || !isReplicated(bucket) || bucket.sites.lineage !== copy.roles.lineage)
-    return copy.roles.home === site ? createReplica(parts, { copy, existing: bucket }, options) : undefined;
+    return copy.roles.home === site ? createReplica(deps, { copy, existing: bucket }, options) : undefined;
   if (!haveSameRoles(bucket.sites, copy.roles) || !readersOf(bucket.sites).includes(site)) return;
-  await checkFloor(parts, { bucket, site, floor: copy.floor }, options);
+  await checkFloor(deps, { bucket, site, floor: copy.floor }, options);
   if (copy.applied === undefined) return;
-  const head = (await parts.writer.open(bucket.id, options)).head.record;
-  await checkPosition(parts, { bucket, head, position: copy.applied }, options);
+  const head = (await deps.writer.open(bucket.id, options)).head.record;
+  await checkPosition(deps, { bucket, head, position: copy.applied }, options);
 }
 
 /**
@@ -193,18 +193,18 @@ async function compareCopy(parts: SiteParts, site: string, copy: Copy, options: 
  * from an old copy, or missed the home's offer.
  */
 async function createReplica(
-  parts: SiteParts,
+  deps: SiteParts,
   { copy, existing }: { readonly copy: Copy; readonly existing: BucketRecord | undefined },
   options: CallOptions,
 ): Promise<void> {
   const { name, id, roles } = copy;
-  const self = (await parts.readGroup(options))?.self;
+  const self = (await deps.readGroup(options))?.self;
   if (self === undefined || !roles.replicas.includes(self.name) || roles.isDeleting === true) return;
   if (existing !== undefined && isUnsettled(existing)) return;
-  if ((await findForgottenDeletion(parts, copy, options)) !== undefined) return;
-  const home = { peers: parts.peers, site: roles.home };
+  if ((await findForgottenDeletion(deps, copy, options)) !== undefined) return;
+  const home = { peers: deps.peers, site: roles.home };
   const isTaken = existing !== undefined && !(existing.sites && takesBack(roles, existing.sites));
-  if (isTaken && !(await isPlaceholder(parts.context.kv, existing, options))) {
+  if (isTaken && !(await isPlaceholder(deps.context.kv, existing, options))) {
     // Without a report, the home would take this site for unreachable.
     const obstacle = existing.id === id ? independentCopy(name, self.name) : nameTaken(name, self.name);
     const problem = `${obstacle.message}.`;
@@ -214,5 +214,5 @@ async function createReplica(
   }
   const { bucket } = await ask(home, readHead, { name, id, roles, beginsScan: false }, options);
   // The home itself gives the standby a complete copy of a new bucket.
-  if (bucket.sites?.isUnconfirmed !== true) await acceptOffer(parts, { bucket, self, from: roles.home }, options);
+  if (bucket.sites?.isUnconfirmed !== true) await acceptOffer(deps, { bucket, self, from: roles.home }, options);
 }

@@ -38,9 +38,9 @@ export class RoleKeeper {
   readonly #jobs: JobRunner;
 
   /** `news` can delay only the call that tells the other sites of the roles. */
-  constructor(parts: SiteParts, bucket: ReplicatedBucket, news: Pick<JobRules, 'firstPauseMs'>) {
+  constructor(deps: SiteParts, bucket: ReplicatedBucket, news: Pick<JobRules, 'firstPauseMs'>) {
     const { home, self, standby, replicas, hold } = bucket.sites;
-    this.#jobs = parts.runner.group({ subject: { bucket: bucket.name } });
+    this.#jobs = deps.runner.group({ subject: { bucket: bucket.name } });
     const start = (
       name: string,
       rules: Omit<JobRules, 'withOldCatalog'>,
@@ -52,11 +52,11 @@ export class RoleKeeper {
     const reports = new Reports();
     if (hasWork(bucket.sites))
       start('roles', { on: 'coordinator', pauseMs, stalledAfterMs: dayMs }, (options) =>
-        advance(parts, bucket, reports, options),
+        advance(deps, bucket, reports, options),
       );
     // The other sites would hear of new roles within seconds anyway, but their clients should not wait for that.
-    if (home === self && parts.isCoordinator()) {
-      const tell = (site: string, options: CallOptions) => askForCopies(parts, { site, buckets: [bucket] }, options);
+    if (home === self && deps.isCoordinator()) {
+      const tell = (site: string, options: CallOptions) => askForCopies(deps, { site, buckets: [bucket] }, options);
       start('news of roles', { on: 'coordinator', pauseMs: dayMs, ...news }, (options) =>
         Promise.all(replicas.map((site) => tell(site, options))),
       );
@@ -65,7 +65,7 @@ export class RoleKeeper {
     if (home !== self || standby === undefined || standby.state === 'behind' || !releasesLostStandby(bucket.sites))
       return;
     start('check of the standby', { on: 'coordinator', pauseMs: () => reports.periodMs }, (options) =>
-      checkStandby({ parts, bucket, site: standby.site }, reports, options),
+      checkStandby({ deps, bucket, site: standby.site }, reports, options),
     );
   }
 
@@ -80,8 +80,8 @@ class Reports {
   periodMs = heartbeatMs;
   #last: { readonly contactMs: number | undefined; readonly seenMs: number } | undefined;
 
-  async read({ parts, bucket, site }: Partner, options: CallOptions) {
-    const { kv, clock } = parts.context;
+  async read({ deps, bucket, site }: Partner, options: CallOptions) {
+    const { kv, clock } = deps.context;
     const report = (await readLinkReports(kv, bucket, options)).get(site)?.record;
     const nowMs = clock.monotonicMs();
     if (this.#last === undefined || this.#last.contactMs !== report?.contactMs)
@@ -100,7 +100,7 @@ async function checkStandby(standby: Partner, reports: Reports, options: CallOpt
   const { report, isOverdue } = await reports.read(standby, options);
   if (!isOverdue && report?.problem === undefined && report?.isScanning !== true) return;
   // The standby has no copy of such a bucket, and its creation or deletion releases a standby that fails.
-  if (isUnsettled((await findUnchanged(standby.parts.context.kv, standby.bucket, options)).record)) return;
+  if (isUnsettled((await findUnchanged(standby.deps.context.kv, standby.bucket, options)).record)) return;
   const probe = async (call: CallOptions) => {
     await confirmAt(standby, call).catch(explainNeed(standby));
     // A standby that answers but cannot call this site confirms an idle log, and yet can fetch no data.
@@ -119,23 +119,23 @@ function hasWork(sites: BucketSites): boolean {
 }
 
 async function advance(
-  parts: SiteParts,
+  deps: SiteParts,
   known: ReplicatedBucket,
   reports: Reports,
   options: CallOptions,
 ): Promise<void> {
-  const { record: bucket } = await findUnchanged(parts.context.kv, known, options);
+  const { record: bucket } = await findUnchanged(deps.context.kv, known, options);
   const { home, self, isIncomplete, hold, holdUntilMs = 0 } = bucket.sites;
-  if (home !== self) return isIncomplete === true ? undefined : becomeWriter(parts, bucket, options);
-  if (hold === 'taking-over') return finishTakeOver(parts, bucket, options);
+  if (home !== self) return isIncomplete === true ? undefined : becomeWriter(deps, bucket, options);
+  if (hold === 'taking-over') return finishTakeOver(deps, bucket, options);
   if (hold === undefined && bucket.sites.isUnconfirmed === true)
-    return void (await confirmBucket(parts, bucket, options));
-  if (hold === undefined && bucket.sites.isDeleting === true) return finishDeletion(parts, bucket, options);
-  if (hold === undefined) return armStandby(parts, bucket, reports, options);
+    return void (await confirmBucket(deps, bucket, options));
+  if (hold === undefined && bucket.sites.isDeleting === true) return finishDeletion(deps, bucket, options);
+  if (hold === undefined) return armStandby(deps, bucket, reports, options);
   // A move that has passed its deadline was left by a process that crashed. A deadline too far in the future means that
   // the clock was set back, and must not keep the bucket held either.
-  const leftMs = holdUntilMs - parts.wallMs();
-  if (leftMs < 0 || leftMs > 3 * maxMoveMs) await cancelMove(parts, bucket, options);
+  const leftMs = holdUntilMs - deps.wallMs();
+  if (leftMs < 0 || leftMs > 3 * maxMoveMs) await cancelMove(deps, bucket, options);
 }
 
 /**
@@ -144,26 +144,26 @@ async function advance(
  * enters its set.
  */
 async function armStandby(
-  parts: SiteParts,
+  deps: SiteParts,
   bucket: ReplicatedBucket,
   reports: Reports,
   options: CallOptions,
 ): Promise<void> {
-  const { clock } = parts.context;
+  const { clock } = deps.context;
   const { standby } = bucket.sites;
   if (standby === undefined) return;
   const { site } = standby;
   if (standby.state === 'behind') {
-    const { report, isOverdue } = await reports.read({ parts, bucket, site }, options);
+    const { report, isOverdue } = await reports.read({ deps, bucket, site }, options);
     if (report?.isScanning !== false || isOverdue) return;
     using limit = deadline(clock, maxStandbyLagMs, 'catching up', options);
-    await confirmAt({ parts, bucket, site }, { signal: limit.signal });
-  } else if (standby.state === 'arming' && !(await completeStandby({ parts, bucket, site }, options))) return;
+    await confirmAt({ deps, bucket, site }, { signal: limit.signal });
+  } else if (standby.state === 'arming' && !(await completeStandby({ deps, bucket, site }, options))) return;
   const state = standby.state === 'behind' ? 'arming' : 'ready';
   const isEntering = state === 'ready' ? undefined : bucket.sites.isEntering;
   const plan = (own: BucketSites) =>
     own.hold === undefined
       ? { sites: { ...own, standby: { site, state } as const, isEntering, changeCount: own.changeCount + 1 } }
       : undefined;
-  await changeSites(parts, bucket, plan, options);
+  await changeSites(deps, bucket, plan, options);
 }

@@ -22,37 +22,37 @@ import { releaseStandby, standbyRisks } from './sets/release.ts';
 import { adoptNewerRoles, storeSites } from './store-roles.ts';
 
 /** See `Replication.stopReplicating`. */
-export function stopReplicating(parts: SiteParts, name: string, { force, ...options }: ForcedOptions): Promise<void> {
+export function stopReplicating(deps: SiteParts, name: string, { force, ...options }: ForcedOptions): Promise<void> {
   const attempt = async (found: BucketRecord) => {
     if (found.sites === undefined || (!isReplicated(found) && found.sites.dropped === undefined))
-      return await optOut(parts, found, options);
+      return await optOut(deps, found, options);
     const bucket = { ...found, sites: found.sites };
-    const losses = force === true ? [] : await findLosses(parts, bucket, options);
+    const losses = force === true ? [] : await findLosses(deps, bucket, options);
     if (losses.length > 0) throw needsForce(losses);
-    if (leads(bucket)) await collectWrites(parts, bucket, independent(bucket.sites, ''), { ...options, force });
+    if (leads(bucket)) await collectWrites(deps, bucket, independent(bucket.sites, ''), { ...options, force });
     const plan = async (now: BucketRecord) => {
       if (now.sites === undefined || (force !== true && !hasSameSiteRole(bucket.sites, now.sites)))
         throw rolesChanged(name);
       // The home keeps its lineage, so that its replicas accept the new roles and drop their copies.
-      const sites = independent(now.sites, (leads(now) && now.sites.lineage) || newId(parts.context.random));
-      const also = leads(now) ? await releaseStandby(parts, now, sites, { ...options, force }) : {};
+      const sites = independent(now.sites, (leads(now) && now.sites.lineage) || newId(deps.context.random));
+      const also = leads(now) ? await releaseStandby(deps, now, sites, { ...options, force }) : {};
       return { sites: { ...sites, hasOptedOut: true }, also };
     };
-    await storeSites(parts, bucket, plan, options);
+    await storeSites(deps, bucket, plan, options);
   };
-  return withCurrentRoles(parts, name, attempt, options);
+  return withCurrentRoles(deps, name, attempt, options);
 }
 
 /** Keeps a protected pair from replicating a bucket that is only in this site. */
-async function optOut(parts: SiteParts, found: BucketRecord, options: CallOptions): Promise<void> {
-  const self = (await parts.readGroup(options))?.self;
+async function optOut(deps: SiteParts, found: BucketRecord, options: CallOptions): Promise<void> {
+  const self = (await deps.readGroup(options))?.self;
   if (self === undefined) throw new CopysetError('precondition_failed', `bucket ${found.name} is not replicated`);
   const plan = (now: BucketRecord) => {
     if (isReplicated(now) || now.sites?.dropped !== undefined) throw rolesChanged(now.name);
-    const sites = changedRoles(now.sites, {}, { self, newId: () => newId(parts.context.random) });
+    const sites = changedRoles(now.sites, {}, { self, newId: () => newId(deps.context.random) });
     return { sites: { ...sites, hasOptedOut: true } };
   };
-  await storeSites(parts, found, plan, options);
+  await storeSites(deps, found, plan, options);
 }
 
 /** Whether this site is a home whose copy can be trusted. */
@@ -60,7 +60,7 @@ function leads(bucket: BucketRecord): bucket is ReplicatedBucket {
   return isHome(bucket) && bucket.sites.hold !== 'restored';
 }
 
-async function findLosses(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<string[]> {
+async function findLosses(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<string[]> {
   const { name, sites } = bucket;
   const { home, self, hold, isIncomplete, dropped } = sites;
   if (hold === 'restored')
@@ -70,16 +70,16 @@ async function findLosses(parts: SiteParts, bucket: ReplicatedBucket, options: C
     ];
   if (home === self && dropped === undefined) {
     const after = independent(sites, '');
-    return [...guaranteesLost(name, sites, after), ...(await standbyRisks(parts, bucket, after, options))];
+    return [...guaranteesLost(name, sites, after), ...(await standbyRisks(deps, bucket, after, options))];
   }
-  if (dropped === undefined) await requireCurrentRoles(parts, bucket, options);
+  if (dropped === undefined) await requireCurrentRoles(deps, bucket, options);
   const losses = [
     // A home that lacks the bucket may have replaced a site that is only cut off, and still accepts writes.
     dropped === undefined &&
       `Bucket ${name} would accept writes here and in its other sites, and neither would see those of the other. If ` +
         `site ${home} is down or has lost the bucket, run ${cmd`copyset failover --from ${home}`} instead.`,
     isIncomplete === true &&
-      !(await isEmpty(parts.context.kv, bucket, options)) &&
+      !(await isEmpty(deps.context.kv, bucket, options)) &&
       `This copy of bucket ${name} is incomplete. A scan copies objects out of order, so it may have a checkpoint's ` +
         'last file without the others.',
   ];
@@ -87,12 +87,12 @@ async function findLosses(parts: SiteParts, bucket: ReplicatedBucket, options: C
 }
 
 /** Rejects with `conflict` if the home has newer roles, in which this copy may be dropped. */
-async function requireCurrentRoles(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+async function requireCurrentRoles(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
   const { home } = bucket.sites;
-  const group = await parts.readGroup(options);
+  const group = await deps.readGroup(options);
   if (group === undefined || !isMember(group, home)) return;
-  const copies = await askForCopies(parts, { site: home, buckets: [bucket] }, options);
-  for (const { roles } of copies ?? []) await adoptNewerRoles(parts, bucket, roles, options);
-  const { record: now } = await findBucket(parts.context.kv, bucket.name, options);
+  const copies = await askForCopies(deps, { site: home, buckets: [bucket] }, options);
+  for (const { roles } of copies ?? []) await adoptNewerRoles(deps, bucket, roles, options);
+  const { record: now } = await findBucket(deps.context.kv, bucket.name, options);
   if (!hasSameSiteRole(bucket.sites, now.sites)) throw rolesChanged(bucket.name);
 }

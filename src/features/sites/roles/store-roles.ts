@@ -59,27 +59,27 @@ export async function findUnchanged(kv: Kv, bucket: ReplicatedBucket, options: C
 }
 
 /** Commits what `plan` returns for the current record, and resolves with the record as it is afterwards. */
-export async function storeSites(parts: SiteParts, name: BucketName, plan: Plan, options: CallOptions) {
-  const { kv } = parts.context;
+export async function storeSites(deps: SiteParts, name: BucketName, plan: Plan, options: CallOptions) {
+  const { kv } = deps.context;
   const attempt = async () => {
     const stored = await findSame(kv, name, options);
     if (stored === undefined)
       throw new CopysetError('not_found', `bucket ${name.name} was deleted`, { details: { what: 'bucket' } });
     const planned = await plan(stored.record);
     const after = planned === undefined ? stored.record : { ...stored.record, sites: planned.sites };
-    const commit = planned === undefined ? {} : await planTransition(parts, stored, planned, options);
+    const commit = planned === undefined ? {} : await planTransition(deps, stored, planned, options);
     return { commit, value: { before: stored.record, after } };
   };
   const { before, after } = await transact(kv, attempt, options);
   if (after === before) return after;
-  logTransition(parts, before, after.sites as BucketSites);
-  parts.onNewRoles();
+  logTransition(deps, before, after.sites as BucketSites);
+  deps.onNewRoles();
   return after;
 }
 
 /** Works like `storeSites`, but rejects with `conflict` if this site's role has changed since `bucket` was read. */
 export function changeSites(
-  parts: SiteParts,
+  deps: SiteParts,
   bucket: ReplicatedBucket,
   plan: (sites: BucketSites) => ReturnType<Plan>,
   options: CallOptions,
@@ -88,15 +88,15 @@ export function changeSites(
     if (sites === undefined || !hasSameSiteRole(bucket.sites, sites)) throw rolesChanged(bucket.name);
     return plan(sites);
   };
-  return storeSites(parts, bucket, ifUnchanged, options) as Promise<ReplicatedBucket>;
+  return storeSites(deps, bucket, ifUnchanged, options) as Promise<ReplicatedBucket>;
 }
 
 /** Adopts the roles that another site has sent, if they are newer. Resolves with the bucket's record. */
-export async function adoptNewerRoles(parts: SiteParts, own: BucketRecord, heard: SiteRoles, options: CallOptions) {
+export async function adoptNewerRoles(deps: SiteParts, own: BucketRecord, heard: SiteRoles, options: CallOptions) {
   if (own.sites !== undefined && haveSameRoles(own.sites, heard)) return own;
-  const { kv, random } = parts.context;
+  const { kv, random } = deps.context;
   const plan: Plan = async (bucket) => {
-    if (!isReplicated(bucket)) return whenForgotten(parts, bucket, heard, options);
+    if (!isReplicated(bucket)) return whenForgotten(deps, bucket, heard, options);
     const { sites } = bucket;
     if (sites.lineage !== heard.lineage) return undefined;
     if (!sitesOf(heard).includes(sites.self) || heard.replicas.length === 0)
@@ -110,28 +110,28 @@ export async function adoptNewerRoles(parts: SiteParts, own: BucketRecord, heard
     const restsOnLink = heard.writers === undefined && !haveSameHome(heard, sites);
     return transition && { ...transition, also: { expect: restsOnLink ? [asRead(key, link)] : [] } };
   };
-  return await storeSites(parts, own, plan, options);
+  return await storeSites(deps, own, plan, options);
 }
 
 /**
  * Returns the transition for a bucket that is not replicated here, although `heard` names this site as its home. If
  * this site has no roles, or older roles of the same lineage, it was restored from a time without replication.
  */
-async function whenForgotten(parts: SiteParts, { sites }: BucketRecord, heard: SiteRoles, options: CallOptions) {
-  const self = (await parts.readGroup(options))?.self;
+async function whenForgotten(deps: SiteParts, { sites }: BucketRecord, heard: SiteRoles, options: CallOptions) {
+  const self = (await deps.readGroup(options))?.self;
   if (self?.name !== heard.home || heard.replicas.length === 0) return undefined;
   if (sites !== undefined && (sites.lineage !== heard.lineage || compareRoles(heard, sites) <= 0)) return undefined;
   return whenRestored({ ...heard, self: self.name, selfNumber: self.number });
 }
 
 /** Records that another site has seen changes which this site has forgotten. */
-export async function noteRestored(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
-  await changeSites(parts, bucket, whenRestored, options);
+export async function noteRestored(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+  await changeSites(deps, bucket, whenRestored, options);
 }
 
 /** Returns the commit that stores the transition, and that adapts the links, the reports and the log to it. */
 async function planTransition(
-  parts: SiteParts,
+  deps: SiteParts,
   stored: Stored<BucketRecord>,
   { also = {}, ...transition }: Planned,
   options: CallOptions,
@@ -140,11 +140,11 @@ async function planTransition(
   const { sites: after, rejoins } = transition;
   assertTransition(record.sites, transition);
   const put: Put[] = [{ key: stored.key, value: bucketCodec.encode({ ...record, sites: after }) }, ...(also.put ?? [])];
-  const expect = [unchanged(stored), ...(also.expect ?? []), ...(await dropCopiesFor(parts, record, after, options))];
+  const expect = [unchanged(stored), ...(also.expect ?? []), ...(await dropCopiesFor(deps, record, after, options))];
   const fromHome = linkKey(record.id, after.home);
   if (rejoins === true) {
     const rejoin = { isRunning: true, setAside: 0, undoneDeletes: 0 };
-    const token = newId<string>(parts.context.random);
+    const token = newId<string>(deps.context.random);
     put.push({ key: fromHome, value: linkCodec.encode({ token, appliedOfNext: 0, rejoin }) });
   }
   const before = record.sites;
@@ -152,9 +152,8 @@ async function planTransition(
   // Without writers, the new home continues the old home's log, and a replica carries its position over to that log.
   const continuesLog = hasNewHome && after.writers === undefined && transition.startsOver !== true;
   if (continuesLog) {
-    const link = await parts.context.kv.get(linkKey(record.id, before.home), options);
-    if (after.home === after.self)
-      put.push(...(await continueLog(parts, { ...record, sites: after }, before, options)));
+    const link = await deps.context.kv.get(linkKey(record.id, before.home), options);
+    if (after.home === after.self) put.push(...(await continueLog(deps, { ...record, sites: after }, before, options)));
     else if (link !== undefined && before.home !== before.self) put.push({ key: fromHome, value: link.value });
   }
   const isPut = (key: Uint8Array) => put.some((each) => equalBytes(each.key, key));
@@ -166,14 +165,14 @@ async function planTransition(
  * replicas at that position need no scan. Each replica gets a report with that position, which keeps the log from being
  * trimmed before the replica has asked for it.
  */
-async function continueLog(parts: SiteParts, { id, sites }: ReplicatedBucket, before: SiteRoles, options: CallOptions) {
+async function continueLog(deps: SiteParts, { id, sites }: ReplicatedBucket, before: SiteRoles, options: CallOptions) {
   const { inherited, self, replicas } = sites;
   if (inherited === undefined) return [];
-  const report = { ...noReport, siteNumber: 0, applied: inherited, contactMs: Math.floor(parts.wallMs()) };
+  const report = { ...noReport, siteNumber: 0, applied: inherited, contactMs: Math.floor(deps.wallMs()) };
   // After a forced failover, the old home starts over, so the log need not be kept for it.
   const mayContinue = replicas.filter((site) => site !== before.home || haveSameEpoch(before, sites));
   return [
-    await parts.writer.planStart(id, inherited, options),
+    await deps.writer.planStart(id, inherited, options),
     ...mayContinue.map((to) => ({
       key: linkReportKey(id, { from: self, to }),
       value: linkReportCodec.encode({ ...report, site: to }),

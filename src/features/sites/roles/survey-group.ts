@@ -11,24 +11,24 @@ import { askForCopies, describeCopy } from './copies.ts';
 import { adoptNewerRoles } from './store-roles.ts';
 
 /** See `Replication.survey`. */
-export async function surveyGroup(parts: SiteParts, group: GroupView, options: CallOptions): Promise<GroupSurvey> {
-  const readOwn = () => parts.context.buckets.where(isReplicated, options);
+export async function surveyGroup(deps: SiteParts, group: GroupView, options: CallOptions): Promise<GroupSurvey> {
+  const readOwn = () => deps.context.buckets.where(isReplicated, options);
   const before = await readOwn();
   const copiesBySite = new Map<string, readonly Copy[]>();
   const askSite = async (site: string) => {
     const buckets = before.filter(({ sites }) => sitesOf(sites).includes(site));
     const query = { site, buckets, listsAll: true, listsUnshared: true, isForFailover: true };
-    const copies = await askForCopies(parts, query, options);
+    const copies = await askForCopies(deps, query, options);
     if (copies !== undefined) copiesBySite.set(site, copies);
     for (const copy of copies ?? []) {
       const own = before.find(({ id }) => id === copy.id);
-      if (own !== undefined) await adoptNewerRoles(parts, own, copy.roles, options).catch(ignorePassing);
+      if (own !== undefined) await adoptNewerRoles(deps, own, copy.roles, options).catch(ignorePassing);
     }
   };
   const self = group.self.name;
   await Promise.all(group.sites.filter(({ name }) => name !== self).map(({ name }) => askSite(name)));
   const own: Copy[] = [];
-  for (const bucket of await readOwn()) own.push(await describeCopy(parts, bucket, bucket.sites.home, options));
+  for (const bucket of await readOwn()) own.push(await describeCopy(deps, bucket, bucket.sites.home, options));
   copiesBySite.set(self, own);
   return { answering: new Set(copiesBySite.keys()), buckets: combine(copiesBySite) };
 }

@@ -50,13 +50,13 @@ type Survey = { readonly bucket: ReplicatedBucket; readonly copies: ReadonlyMap<
 const maxSteps = 4;
 
 /** See `Replication.previewTakeOver`. */
-export function previewTakeOver(parts: SiteParts, name: string, options: CallOptions): Promise<TakeOver> {
+export function previewTakeOver(deps: SiteParts, name: string, options: CallOptions): Promise<TakeOver> {
   const preview = async (record: BucketRecord): Promise<TakeOver> => {
-    const found = await survey(parts, record, options);
-    const plan = await describe(parts, found, options);
+    const found = await survey(deps, record, options);
+    const plan = await describe(deps, found, options);
     if (plan.kind !== 'planned') return plan;
     const { uploads, keys, locks } = await askAbout(
-      { parts, bucket: found.bucket, site: plan.from },
+      { deps, bucket: found.bucket, site: plan.from },
       readLostInMove,
       {},
       options,
@@ -67,29 +67,29 @@ export function previewTakeOver(parts: SiteParts, name: string, options: CallOpt
       lostLocks: locks || undefined,
     };
   };
-  return withCurrentRoles(parts, name, preview, options);
+  return withCurrentRoles(deps, name, preview, options);
 }
 
 /** See `Replication.takeOver`. It surveys the sites again after each step, until this site is the home. */
-export async function takeOver(parts: SiteParts, name: string, request: TakeOverOptions) {
+export async function takeOver(deps: SiteParts, name: string, request: TakeOverOptions) {
   const { force, isOfSite: isTemporary, abortsUploads = force === true, ...options } = request;
   const plans: TakeOver[] = [];
   const step = async (record: BucketRecord) => {
-    const found = await survey(parts, record, options);
-    const plan = await describe(parts, found, options);
-    if (plan.kind === 'forced' && isTemporary !== true) await refusePartOfSet(parts, found.bucket, options);
+    const found = await survey(deps, record, options);
+    const plan = await describe(deps, found, options);
+    if (plan.kind === 'forced' && isTemporary !== true) await refusePartOfSet(deps, found.bucket, options);
     if (plan.kind === 'forced' && force !== true) throw homeCannotHandOver(found.bucket);
     plans.push(plan);
     const wasForced = plans.some(({ kind }) => kind === 'forced');
-    await carryOut(parts, found, plan, { ...options, isTemporary: isTemporary === true || wasForced, abortsUploads });
-    const { sites } = (await findBucket(parts.context.kv, name, options)).record;
+    await carryOut(deps, found, plan, { ...options, isTemporary: isTemporary === true || wasForced, abortsUploads });
+    const { sites } = (await findBucket(deps.context.kv, name, options)).record;
     // The home may have released the standby after the survey.
     if (plan.kind === 'forced' && sites?.losslessAt === undefined)
       plans[plans.length - 1] = { ...plan, isLossless: false };
     return sites;
   };
   for (let steps = 0; steps < maxSteps; steps++) {
-    const sites = await withCurrentRoles(parts, name, step, options);
+    const sites = await withCurrentRoles(deps, name, step, options);
     if (sites?.home === sites?.self && sites?.hold !== 'restored')
       return plans.find(({ kind }) => kind === 'forced') ?? (plans[0] as TakeOver);
     // This site has forced a failover and is still not the home, so another site has forced one at the same time and
@@ -101,18 +101,18 @@ export async function takeOver(parts: SiteParts, name: string, request: TakeOver
 }
 
 async function carryOut(
-  parts: SiteParts,
+  deps: SiteParts,
   found: Survey,
   { kind, via }: TakeOver,
   { isTemporary, abortsUploads, ...options }: MoveOptions,
 ) {
   const { bucket } = found;
-  if (kind === 'none') return await finishTakeOver(parts, bucket, options);
+  if (kind === 'none') return await finishTakeOver(deps, bucket, options);
   if (kind === 'planned')
-    return await moveHere(parts, bucket, { ...options, isTemporary, abortsUploads }).catch(explainFailedMove(bucket));
-  if (via === undefined) return void (await forceHere(parts, found, options));
-  const { roles } = await askAbout({ parts, bucket, site: via }, requestFailover, {}, options);
-  await adoptNewerRoles(parts, bucket, roles, options);
+    return await moveHere(deps, bucket, { ...options, isTemporary, abortsUploads }).catch(explainFailedMove(bucket));
+  if (via === undefined) return void (await forceHere(deps, found, options));
+  const { roles } = await askAbout({ deps, bucket, site: via }, requestFailover, {}, options);
+  await adoptNewerRoles(deps, bucket, roles, options);
 }
 
 function explainFailedMove({ name, sites: { home } }: ReplicatedBucket) {
@@ -135,56 +135,56 @@ function homeCannotHandOver({ name, sites: { home, self } }: ReplicatedBucket): 
 }
 
 /** Creates the method with which another site asks this site, as the better successor, to take over first. */
-export function serveFailovers(parts: SiteParts): PeerMethod {
+export function serveFailovers(deps: SiteParts): PeerMethod {
   return answering(requestFailover, async (request, peer, options) => {
-    const bucket = await findAgreed(parts, request, peer, options);
-    return { roles: await forceHere(parts, await survey(parts, bucket, options), options) };
+    const bucket = await findAgreed(deps, request, peer, options);
+    return { roles: await forceHere(deps, await survey(deps, bucket, options), options) };
   });
 }
 
 /** Runs step 1. Rejects with `conflict` if another site has newer roles. */
-async function survey(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<Survey> {
+async function survey(deps: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<Survey> {
   if (!isReplicated(bucket)) throw new CopysetError('precondition_failed', `Bucket ${bucket.name} is not replicated`);
   const { self, home: source } = bucket.sites;
   const copies = new Map<string, Copy>();
   const askSite = async (site: string) => {
-    const [copy] = (await askForCopies(parts, { site, buckets: [bucket], source, isForFailover: true }, options)) ?? [];
+    const [copy] = (await askForCopies(deps, { site, buckets: [bucket], source, isForFailover: true }, options)) ?? [];
     if (copy === undefined) return;
     if (haveSameRoles(copy.roles, bucket.sites)) copies.set(site, copy);
-    else await adoptNewerRoles(parts, bucket, copy.roles, options);
+    else await adoptNewerRoles(deps, bucket, copy.roles, options);
   };
   await Promise.all(sitesOf(bucket.sites).flatMap((site) => (site === self ? [] : askSite(site))));
-  const { record } = await findUnchanged(parts.context.kv, bucket, options);
-  return { bucket: record, copies: copies.set(self, await describeCopy(parts, record, source, options)) };
+  const { record } = await findUnchanged(deps.context.kv, bucket, options);
+  return { bucket: record, copies: copies.set(self, await describeCopy(deps, record, source, options)) };
 }
 
 /** Decides from the survey whether a takeover is needed, whether it must be forced, and what it may lose. */
-async function describe(parts: SiteParts, found: Survey, options: CallOptions): Promise<TakeOver> {
+async function describe(deps: SiteParts, found: Survey, options: CallOptions): Promise<TakeOver> {
   const { bucket, copies } = found;
   const { home, self, replicas } = bucket.sites;
-  if (home !== self) await requireFit(parts, bucket, options);
+  if (home !== self) await requireFit(deps, bucket, options);
   const silentSites = replicas.filter((site) => !copies.has(site));
   const ends = { bucket: bucket.name, from: home, to: self, silentSites, pendingChanges: 0, pendingBytes: 0 };
   // A writer that fails during step 3 would hold up the new home forever, so the failover can be forced again.
   const isStuck = home === self && bucket.sites.hold === 'taking-over' && !sourcesOf(bucket.sites).every(isWriting);
-  const report = (await readOwnReport(parts.context.kv, bucket, home, options))?.record;
+  const report = (await readOwnReport(deps.context.kv, bucket, home, options))?.record;
   // A planned move would fail while this site's link has stopped. The link's problem says what to do first.
   if (isWriting(home) && report?.problem !== undefined)
     throw new CopysetError('precondition_failed', report.problem.replace(/\.$/, ''));
   // If the arbiter says that the standby has replaced this home, the bucket must be taken back from that site by force.
-  const rival = await findSuccessor(parts, bucket, options);
+  const rival = await findSuccessor(deps, bucket, options);
   if (rival !== undefined && !copies.has(rival.site)) {
     const others = silentSites.filter((site) => site !== rival.site);
     return { ...ends, from: rival.site, silentSites: others, kind: 'forced', isLossless: false };
   }
   if (isWriting(home)) requireReturningStandby(found);
-  if (isWriting(home) && home !== self && (await parts.mayHaveLostObjects?.(options)) === true) throw lacksData(bucket);
+  if (isWriting(home) && home !== self && (await deps.mayHaveLostObjects?.(options)) === true) throw lacksData(bucket);
   if (isWriting(home) && !isStuck) return { ...ends, kind: home === self ? 'none' : 'planned', isLossless: true };
   const successor = home === self ? self : chooseSuccessor(found);
   return {
     ...ends,
     kind: 'forced',
-    isLossless: await hasEveryWrite(parts, found, successor, options),
+    isLossless: await hasEveryWrite(deps, found, successor, options),
     via: successor === self ? undefined : successor,
     watermarkMs: report?.watermarkMs,
     // A home that has lost the bucket still answers, but no longer says what this site lacks.
@@ -220,14 +220,14 @@ function requireReturningStandby({ bucket: { name, sites }, copies }: Survey): v
 }
 
 /** Whether `site` is the ready standby, and neither the arbiter nor another replica knows of a write that it lacks. */
-async function hasEveryWrite(parts: SiteParts, { bucket, copies }: Survey, site: string, options: CallOptions) {
+async function hasEveryWrite(deps: SiteParts, { bucket, copies }: Survey, site: string, options: CallOptions) {
   const { standby } = bucket.sites;
   if (standby?.site !== site || standby.state !== 'ready') return false;
   const applied = copies.get(site)?.applied;
   // No replica gets a change before the standby has it, not even in a scan. So if a replica is ahead, the standby was
   // restored or dismissed.
   if (copies.values().some((copy) => (copy.applied?.sequence ?? 0) > (applied?.sequence ?? 0))) return false;
-  return !(await mayBeOutdated(parts, bucket, options));
+  return !(await mayBeOutdated(deps, bucket, options));
 }
 
 /**
@@ -252,39 +252,39 @@ function chooseSuccessor({ bucket, copies }: Survey): string {
 }
 
 /** Runs steps 2 and 3, and resolves with the new roles. */
-async function forceHere(parts: SiteParts, found: Survey, options: CallOptions): Promise<BucketSites> {
+async function forceHere(deps: SiteParts, found: Survey, options: CallOptions): Promise<BucketSites> {
   const { bucket, copies } = found;
   const { self, home, hold } = bucket.sites;
-  await requireFit(parts, bucket, options);
+  await requireFit(deps, bucket, options);
   const isSurvivor = (site: string) => site !== self && site !== home && copies.get(site)?.state === 'writing';
   // An operator who forces a failover in a restored home wants its old copy to win. The other writers have the changes
   // that it has forgotten, so they must start over instead of sending them.
   const survivors = hold === 'restored' ? [] : [...copies.keys()].filter(isSurvivor);
   const isSeized = setOf(bucket.sites)?.standby === self;
-  if (isSeized) await seizeSet(await sidesWith(parts, home, options), options);
+  if (isSeized) await seizeSet(await sidesWith(deps, home, options), options);
   // A bucket whose set was ready has failed over with it.
-  const { record } = await findBucket(parts.context.kv, bucket.name, options);
+  const { record } = await findBucket(deps.context.kv, bucket.name, options);
   const isTaken = isSeized && record.id === bucket.id && record.sites?.home === self;
   const raise = async () => {
-    const isLossless = await hasEveryWrite(parts, found, self, options);
-    const lastEpoch = (await findSuccessor(parts, bucket, options))?.epoch;
-    return await raiseEpoch(parts, bucket, { survivors, isLossless, lastEpoch }, options);
+    const isLossless = await hasEveryWrite(deps, found, self, options);
+    const lastEpoch = (await findSuccessor(deps, bucket, options))?.epoch;
+    return await raiseEpoch(deps, bucket, { survivors, isLossless, lastEpoch }, options);
   };
   const { sites } = isTaken && isReplicated(record) ? record : await raise();
   const standby = setOf(sites)?.standby;
   if (standby !== undefined && !copies.has(standby))
-    await overruleSet(await sidesWith(parts, standby, options), options);
-  await withCurrentRoles(parts, bucket.name, (now) => finishTakeOver(parts, now, options), options);
+    await overruleSet(await sidesWith(deps, standby, options), options);
+  await withCurrentRoles(deps, bucket.name, (now) => finishTakeOver(deps, now, options), options);
   return sites;
 }
 
 /** Runs step 3, and then ends the hold. It does nothing unless the bucket has the hold `taking-over`. */
-export async function finishTakeOver(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
+export async function finishTakeOver(deps: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
   if (!isReplicated(bucket) || bucket.sites.hold !== 'taking-over') return;
-  await Promise.all(sourcesOf(bucket.sites).map((site) => collectFrom({ parts, bucket, site }, options)));
+  await Promise.all(sourcesOf(bucket.sites).map((site) => collectFrom({ deps, bucket, site }, options)));
   const plan = (sites: BucketSites) =>
     sites.hold === 'taking-over' ? { sites: { ...sites, hold: undefined } } : undefined;
-  await changeSites(parts, bucket, plan, options);
+  await changeSites(deps, bucket, plan, options);
 }
 
 /**
@@ -293,18 +293,18 @@ export async function finishTakeOver(parts: SiteParts, bucket: BucketRecord, opt
  * `conflict`.
  */
 async function collectFrom(partner: Partner, options: CallOptions): Promise<void> {
-  const { parts, bucket, site } = partner;
+  const { deps, bucket, site } = partner;
   try {
     await catchUpWith(partner, options);
   } catch (error) {
     if (!isSiteFailure(error)) throw error;
-    const [copy] = (await askForCopies(parts, { site, buckets: [bucket] }, options)) ?? [];
+    const [copy] = (await askForCopies(deps, { site, buckets: [bucket] }, options)) ?? [];
     if (copy === undefined || copy.state === 'writing' || !haveSameRoles(copy.roles, bucket.sites)) throw error;
     const plan = (own: BucketSites) => {
       const writers = own.writers?.filter((writer) => writer.site !== site);
       return { sites: { ...own, writers, changeCount: own.changeCount + 1 } };
     };
-    await changeSites(parts, bucket, plan, options);
+    await changeSites(deps, bucket, plan, options);
     throw rolesChanged(bucket.name);
   }
 }

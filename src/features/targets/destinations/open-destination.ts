@@ -3,7 +3,7 @@
 import type { Semaphore } from '../../../base/async/semaphore.ts';
 import type { TargetRecord } from '../../../store/catalog/records/target.ts';
 import type { Destination } from '../destination.ts';
-import type { TargetParts } from '../parts.ts';
+import type { TargetDependencies } from '../parts.ts';
 import { FileDestination } from './file-destination.ts';
 import { openHdfsFiles } from './hdfs-files.ts';
 import { openLocalFiles } from './local-files.ts';
@@ -20,18 +20,18 @@ export type DestinationOptions = {
 
 /** Reads the credentials, but sends no request. Volumes can be added later, so they are checked every time. */
 export async function openDestination(
-  parts: TargetParts,
+  deps: TargetDependencies,
   target: TargetRecord,
   options: DestinationOptions,
 ): Promise<Destination> {
   const location = locate(target.url);
-  refuseOwnLocation(location, parts.ownLocations());
+  refuseOwnLocation(location, deps.ownLocations());
   const { kind, names } = location;
-  if (kind === 's3') return await openS3Destination(parts, target, { names, signal: options.signal });
+  if (kind === 's3') return await openS3Destination(deps, target, { names, signal: options.signal });
   const root = `/${names.join('/')}`;
   const files =
     kind === 'hdfs'
       ? await openHdfsFiles(target.url, root, options.signal)
-      : openLocalFiles(root, { ...options, clock: parts.clock });
-  return new FileDestination(files, target, parts.random);
+      : openLocalFiles(root, { ...options, clock: deps.clock });
+  return new FileDestination(files, target, deps.random);
 }

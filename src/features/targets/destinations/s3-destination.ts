@@ -22,7 +22,7 @@ import type { TargetRecord } from '../../../store/catalog/records/target.ts';
 import { uploadKey } from '../../../store/catalog/records/upload.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';
 import type { Destination, Found, Write } from '../destination.ts';
-import type { TargetParts } from '../parts.ts';
+import type { TargetDependencies } from '../parts.ts';
 import { partBytes, sourceNames } from '../store-source.ts';
 import { refuseIfOpen } from './open-policy.ts';
 
@@ -32,7 +32,7 @@ const parallelPieces = 8;
 const dialects = ['standard', 'unquoted', 'none'] as const;
 
 export async function openS3Destination(
-  parts: TargetParts,
+  deps: TargetDependencies,
   target: TargetRecord,
   { names, signal }: { readonly names: readonly string[]; readonly signal: AbortSignal },
 ): Promise<Destination> {
@@ -41,12 +41,12 @@ export async function openS3Destination(
   throwIfAborted(signal);
   const close = () => client.close();
   signal.addEventListener('abort', close, { once: true });
-  return new S3Destination(parts, target, { ...withExactKeys(client), endpoint, [Symbol.dispose]: close }, names);
+  return new S3Destination(deps, target, { ...withExactKeys(client), endpoint, [Symbol.dispose]: close }, names);
 }
 
 class S3Destination implements Destination {
   readonly canEncrypt = true;
-  readonly #parts: TargetParts;
+  readonly #deps: TargetDependencies;
   readonly #target: TargetRecord;
   readonly #client: Connection;
   readonly #bucket: string;
@@ -57,12 +57,12 @@ class S3Destination implements Destination {
   readonly #dialects = { write: 0, remove: 0 };
 
   constructor(
-    parts: TargetParts,
+    deps: TargetDependencies,
     target: TargetRecord,
     client: Connection,
     [bucket = '', ...folders]: readonly string[],
   ) {
-    this.#parts = parts;
+    this.#deps = deps;
     this.#target = target;
     this.#client = client;
     this.#bucket = bucket;
@@ -72,7 +72,7 @@ class S3Destination implements Destination {
 
   /** An address does not tell whether it leads back to this store. So this looks for a trial upload in the catalog. */
   async create(): Promise<void> {
-    const { kv } = this.#parts;
+    const { kv } = this.#deps;
     const { record } = await findBucket(kv, this.#target.bucket);
     await this.checkReachable();
     const isHere = await this.#withTrialUpload(async (key, id) => {
@@ -173,7 +173,7 @@ class S3Destination implements Destination {
 
   /** An upload that is never completed needs the permission to write, but creates no version and no event. */
   async #withTrialUpload(use: (key: string, uploadId: string) => Promise<boolean>): Promise<boolean> {
-    const path = this.#pathOf(`${this.#target.prefix}copyset-check-${newId<string>(this.#parts.random)}`);
+    const path = this.#pathOf(`${this.#target.prefix}copyset-check-${newId<string>(this.#deps.random)}`);
     const uploadId = await this.#client.createUpload(path);
     try {
       return await use(path.key, uploadId);

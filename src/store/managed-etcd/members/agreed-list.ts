@@ -6,17 +6,17 @@ import { isDeepStrictEqual } from 'node:util';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { EtcdMember } from '../../kv/etcd/control.ts';
-import type { MemberParts } from './parts.ts';
+import type { MemberDependencies } from './parts.ts';
 
-type Parts = Pick<MemberParts, 'etcd' | 'cluster' | 'listMembers'>;
+type Dependencies = Pick<MemberDependencies, 'etcd' | 'cluster' | 'listMembers'>;
 type List = readonly EtcdMember[];
 
 export class AgreedList {
   #agreed: List = [];
 
   /** Asks further voters only if the list has changed. Rejects with `kv.unreachable` if too few of them agree now. */
-  async read(parts: Parts, call: CallOptions): Promise<List> {
-    const first = await parts.listMembers(call);
+  async read(deps: Dependencies, call: CallOptions): Promise<List> {
+    const first = await deps.listMembers(call);
     if (isDeepStrictEqual(first, this.#agreed)) return first;
     const answers = new Map<string, List>();
     const asked = new Set<string>();
@@ -29,7 +29,7 @@ export class AgreedList {
       );
     const ask = async (address: string): Promise<List> => {
       asked.add(address);
-      const list = await parts.etcd.members(address, parts.cluster, call);
+      const list = await deps.etcd.members(address, deps.cluster, call);
       answers.set(address, list);
       const agreeing = votersIn(list).filter((voter) => isDeepStrictEqual(answers.get(voter), list));
       return 2 * agreeing.length > votersIn(list).length ? list : askVoters(list);

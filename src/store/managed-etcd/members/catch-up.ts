@@ -15,9 +15,9 @@ export function watchCatchUp(node: ManagedNode): void {
   const id = node.file.member?.id;
   if (id === undefined) return;
   node.isCatchingUp = true;
-  const partsNow = connectMembers(node.stack, node);
+  const currentDeps = connectMembers(node.stack, node);
   const round: Round = async ({ signal }) => {
-    const { etcd, cluster } = partsNow();
+    const { etcd, cluster } = currentDeps();
     // This call includes a linearizable read, which a member answers only when it has every commit.
     const answer = await answerOf(etcd.members(node.self.client, cluster, { signal }));
     node.isCatchingUp = answer === undefined && node.file.member?.id === id;

@@ -7,12 +7,12 @@ import { etcdTimeoutMs } from '../../kv/members.ts';
 import { jsonOperation } from '../../rpc/rpc.ts';
 import { refuseOldCopy } from '../../startup/site/site-catalog.ts';
 import type { ManagedNode } from '../managed-node.ts';
-import { answerOf, type MemberParts, type MemberReport } from './parts.ts';
+import { answerOf, type MemberDependencies, type MemberReport } from './parts.ts';
 
 export const memberReportCall = jsonOperation<undefined, MemberReport>('site.member');
 
 /** Returns a function that gives the parts for the node's current cluster. `stack` closes the connections. */
-export function connectMembers(stack: AsyncDisposableStack, node: ManagedNode): () => Omit<MemberParts, 'kv'> {
+export function connectMembers(stack: AsyncDisposableStack, node: ManagedNode): () => Omit<MemberDependencies, 'kv'> {
   const etcd = new EtcdControl({
     tls: node.tls,
     clock: systemClock,

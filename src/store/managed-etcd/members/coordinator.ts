@@ -21,12 +21,12 @@ import type { MemberChanges } from '../../catalog/records/member-changes.ts';
 import { absent } from '../../catalog/stored.ts';
 import { type Facts, isWorking, type MemberFacts, type NodeFacts, votersOf } from './core/facts.ts';
 import { hasFailed, nextStep, type Step } from './core/next-step.ts';
-import { type ObservedMember, Observer, type ObserverParts, statusOf } from './observer.ts';
+import { type ObservedMember, Observer, type ObserverDependencies, statusOf } from './observer.ts';
 import { answerOf, clientsLeaveMs, unresolvedDamage } from './parts.ts';
 
 export type ListedNode = Omit<NodeFacts, 'sinceFailureMs'>;
 
-export type CoordinatorParts = ObserverParts &
+export type CoordinatorDependencies = ObserverDependencies &
   Pick<Facts, 'quotaBytes' | 'lostAfterMs'> & {
     /** Reads the admitted nodes from the catalog. */
     readonly listNodes: (changes: MemberChanges, call: CallOptions) => Promise<readonly ListedNode[]>;
@@ -42,7 +42,7 @@ const usualRefusalMs = 30_000;
 const verifiedForMs = 30_000;
 
 export class MemberCoordinator {
-  readonly #parts: CoordinatorParts;
+  readonly #deps: CoordinatorDependencies;
   readonly #observer: Observer;
   /** Both maps have times of the monotonic clock, by the name of the node. */
   readonly #failedAtMs = new Map<string, number>();
@@ -51,14 +51,14 @@ export class MemberCoordinator {
   #current: { readonly text: string; readonly sinceMs: number } | undefined;
   #verified: { readonly voters: string; readonly untilMs: number; readonly problem: string | undefined } | undefined;
 
-  constructor(parts: CoordinatorParts) {
-    this.#parts = parts;
-    this.#observer = new Observer(parts);
+  constructor(deps: CoordinatorDependencies) {
+    this.#deps = deps;
+    this.#observer = new Observer(deps);
   }
 
   /** Takes at most one step. Returns whether the members are changing, so that the next round should follow soon. */
   async round(call: CallOptions): Promise<boolean> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock } = this.#deps;
     const read = await readMemberChanges(kv, call);
     const facts = await this.#observe(read.changes, call);
     const step = nextStep(facts);
@@ -83,14 +83,14 @@ export class MemberCoordinator {
 
   /** A learner would fail on a full disk, so its node is treated as if that had happened. */
   async #passOverIfFull(node: NodeFacts, call: CallOptions): Promise<boolean> {
-    const { askNode, clock } = this.#parts;
+    const { askNode, clock } = this.#deps;
     if ((await answerOf(askNode(node, call)))?.fullDisk === undefined) return false;
     this.#failedAtMs.set(node.name, clock.monotonicMs());
     return true;
   }
 
   async #observe(changes: MemberChanges, call: CallOptions): Promise<Observed> {
-    const { clock, listNodes, quotaBytes, lostAfterMs } = this.#parts;
+    const { clock, listNodes, quotaBytes, lostAfterMs } = this.#deps;
     const since = (atMs = Number.NEGATIVE_INFINITY) => clock.monotonicMs() - atMs;
     const listed = await listNodes(changes, call);
     const nodes = listed.map((node) => ({ ...node, sinceFailureMs: since(this.#failedAtMs.get(node.name)) }));
@@ -111,7 +111,7 @@ export class MemberCoordinator {
    * voters agree, and rejects with `catalog.damaged` if they have damage that no majority resolves.
    */
   async #verifyVoters(facts: Facts, call: CallOptions): Promise<boolean> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock } = this.#deps;
     const voters = facts.members.map(({ id }) => id).join();
     if (this.#verified?.voters !== voters || clock.monotonicMs() > this.#verified.untilMs) {
       const verification = await kv.verify({ ...call, needsAllMembers: true }).catch((error: unknown) => {
@@ -129,7 +129,7 @@ export class MemberCoordinator {
 
   /** Returns false if the decision is outdated, because of another coordinator or an operator. */
   async #record(step: Step, { read, facts }: { read: ReadChanges; facts: Facts }, call: CallOptions): Promise<boolean> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock } = this.#deps;
     assert(facts.removing.length === 0 || step.kind === 'remove', 'a recorded removal comes before all other steps');
     assert(facts.defragmenting === undefined || step.kind !== 'defragment', 'one member defragments at a time');
     const removing = [...new Set([...facts.removing, ...(step.kind === 'remove' ? [step.member.id] : [])])];
@@ -147,7 +147,7 @@ export class MemberCoordinator {
 
   /** Logs a step once, however often it is repeated. Returns the time of its first attempt. */
   #announce(step: Step): number {
-    const { log, clock } = this.#parts;
+    const { log, clock } = this.#deps;
     const node = step.kind === 'add' ? step.node.name : step.member.name;
     const text = `${step.kind} ${node}`;
     if (this.#current?.text !== text) {
@@ -159,12 +159,12 @@ export class MemberCoordinator {
 
   /** A defragmentation needs no call here, because the member's own node runs it (own-member.ts). */
   async #perform(step: Step, { facts, callee }: { facts: Observed; callee: Member }, call: CallOptions): Promise<void> {
-    const { etcd, clock } = this.#parts;
+    const { etcd, clock } = this.#deps;
     if (step.kind === 'add') return etcd.addLearner(callee.client, step.node.peer, call);
     const member = facts.members.find(({ id }) => id === step.member.id);
     assert(member !== undefined, 'a step names a member that etcd has listed');
     // The commit may have taken long, so the learner must answer once more.
-    if (step.kind === 'promote' && (await statusOf(this.#parts, member, call)) !== undefined)
+    if (step.kind === 'promote' && (await statusOf(this.#deps, member, call)) !== undefined)
       await etcd.promote(callee.client, member.id, call);
     if (step.kind !== 'remove') return;
     const hasClients = member.state === 'up' && !member.isLearner && !facts.removing.includes(member.id);

@@ -10,7 +10,7 @@ import type { ManagedNode } from '../managed-node.ts';
 import { AgreedList } from './agreed-list.ts';
 import { connectMembers, memberReportCall } from './connection.ts';
 import { tendOwnMember } from './own-member.ts';
-import type { MemberParts, MemberReport } from './parts.ts';
+import type { MemberDependencies, MemberReport } from './parts.ts';
 
 const pauseMs = 1_000;
 const certificatePauseMs = 5_000;
@@ -21,10 +21,10 @@ type Memory = { readonly list: AgreedList; learner?: string | undefined };
 export function followMembers(node: ManagedNode): void {
   node.handle(memberReportCall.handle(async () => ({ fullDisk: await node.member.fullDisk(), ...reportOf(node) })));
   const memory = { list: new AgreedList() };
-  const partsNow = connectMembers(node.stack, node);
+  const currentDeps = connectMembers(node.stack, node);
   const round: Round = async ({ signal }) => {
     try {
-      if (node.file.halted === undefined) await tend(node, partsNow(), memory, { signal });
+      if (node.file.halted === undefined) await tend(node, currentDeps(), memory, { signal });
     } catch (error) {
       node.avoidedVoters = [];
       // The store reports a catalog that does not answer.
@@ -53,23 +53,23 @@ function reportOf({ file, member: { state, joinFailure, startedAtMs }, disks }: 
 
 async function tend(
   node: ManagedNode,
-  parts: Omit<MemberParts, 'kv'>,
+  deps: Omit<MemberDependencies, 'kv'>,
   memory: Memory,
   call: CallOptions,
 ): Promise<void> {
   const id = node.file.member?.id;
   // A recovery can halt the node or give it another cluster during the round.
   const isCurrent = ({ file } = node) =>
-    file.halted === undefined && file.cluster === parts.cluster && file.member?.id === id;
+    file.halted === undefined && file.cluster === deps.cluster && file.member?.id === id;
   const listMembers = async (listing: CallOptions) => {
-    const members = await memory.list.read(parts, listing);
+    const members = await memory.list.read(deps, listing);
     const own = members.find(({ peerAddress }) => peerAddress === node.self.peer);
     if (own !== undefined && (id ?? own.id) === own.id) memory.learner = own.isLearner ? own.id : undefined;
     return members;
   };
   await tendOwnMember(
     {
-      ...parts,
+      ...deps,
       listMembers,
       kv: await node.catalog(call),
       self: node.self,

@@ -5,9 +5,9 @@ import { isCopysetError } from '../../../base/errors.ts';
 import type { EtcdMember, MemberStatus } from '../../kv/etcd/control.ts';
 import { AgreedList } from './agreed-list.ts';
 import { type MemberFacts, maxStartMs, type NodeFacts } from './core/facts.ts';
-import { answerOf, type MemberParts, type MemberReport } from './parts.ts';
+import { answerOf, type MemberDependencies, type MemberReport } from './parts.ts';
 
-export type ObserverParts = MemberParts & {
+export type ObserverDependencies = MemberDependencies & {
   readonly askNode: (node: NodeFacts, call: CallOptions) => Promise<MemberReport>;
 };
 
@@ -39,20 +39,20 @@ type Progress = {
 const maxGapMs = 15_000;
 
 export class Observer {
-  readonly #parts: ObserverParts;
+  readonly #deps: ObserverDependencies;
   readonly #list = new AgreedList();
   #last = { atMs: Number.NEGATIVE_INFINITY, appliedIndex: 0, members: new Map<string, Progress>() };
 
-  constructor(parts: ObserverParts) {
-    this.#parts = parts;
+  constructor(deps: ObserverDependencies) {
+    this.#deps = deps;
   }
 
   /** Rejects if etcd has no quorum. */
   async observe(nodes: readonly NodeFacts[], call: CallOptions): Promise<ObservedMember[]> {
-    const members = await this.#list.read(this.#parts, call);
-    const damaged = await this.#parts.findDamaged(call);
+    const members = await this.#list.read(this.#deps, call);
+    const damaged = await this.#deps.findDamaged(call);
     const answers = await Promise.all(members.map((member) => this.#ask(member, nodes, call)));
-    const atMs = this.#parts.clock.monotonicMs();
+    const atMs = this.#deps.clock.monotonicMs();
     const last = atMs - this.#last.atMs <= maxGapMs ? this.#last : undefined;
     const newestIndex = Math.max(...answers.map(({ status }) => status?.appliedIndex ?? 0));
     const startLimitMs = maxStartMs(Math.max(...answers.map(({ status }) => status?.fileBytes ?? 0)));
@@ -80,9 +80,9 @@ export class Observer {
   }
 
   async #ask(member: EtcdMember, nodes: readonly NodeFacts[], call: CallOptions): Promise<Answers> {
-    const { etcd, cluster, askNode } = this.#parts;
+    const { etcd, cluster, askNode } = this.#deps;
     const node = nodeOf(member, nodes);
-    const status = await statusOf(this.#parts, { id: member.id, client: member.clientAddress }, call);
+    const status = await statusOf(this.#deps, { id: member.id, client: member.clientAddress }, call);
     const mayRead = status !== undefined && !member.isLearner;
     const listing = mayRead ? etcd.members(member.clientAddress, cluster, call) : Promise.resolve(undefined);
     const list = await answerOf(listing);
@@ -102,7 +102,7 @@ export function nodeOf<Node extends Pick<NodeFacts, 'name' | 'peer'>>(member: Et
 
 /** Returns undefined unless exactly this member answers at its address. */
 export async function statusOf(
-  { etcd, cluster }: MemberParts,
+  { etcd, cluster }: MemberDependencies,
   { id, client }: Pick<ObservedMember, 'id' | 'client'>,
   call: CallOptions,
 ): Promise<MemberStatus | undefined> {

@@ -8,9 +8,9 @@ import { throwIfBug } from '../../../base/errors.ts';
 import { readMemberChanges, updateMemberChanges } from '../../catalog/member-changes.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';
 import type { EtcdMember } from '../../kv/etcd/control.ts';
-import { answerOf, clientsLeaveMs, type MemberParts } from './parts.ts';
+import { answerOf, clientsLeaveMs, type MemberDependencies } from './parts.ts';
 
-export type OwnMemberParts = MemberParts & {
+export type OwnMemberDependencies = MemberDependencies & {
   readonly self: Pick<SiteNode, 'name' | 'peer' | 'client' | 'listedPeers'>;
   /** The id of the member in the data directory, if there is one. */
   readonly id: string | undefined;
@@ -25,33 +25,33 @@ export type OwnMemberParts = MemberParts & {
 };
 
 /** Runs one round. Rejects if etcd has no quorum. */
-export async function tendOwnMember(parts: OwnMemberParts, call: CallOptions): Promise<void> {
-  const { kv, id, self } = parts;
-  const members = await parts.listMembers(call);
+export async function tendOwnMember(deps: OwnMemberDependencies, call: CallOptions): Promise<void> {
+  const { kv, id, self } = deps;
+  const members = await deps.listMembers(call);
   const { removing, defragmenting } = (await readMemberChanges(kv, call)).changes;
-  const damaged = await parts.findDamaged(call);
+  const damaged = await deps.findDamaged(call);
   const going = members.filter((member) => removing.includes(member.id) || member.id === defragmenting);
-  parts.avoid(going.map(({ clientAddress }) => clientAddress));
+  deps.avoid(going.map(({ clientAddress }) => clientAddress));
   if (id === undefined) {
     const learner = members.find((each) => each.isLearner && each.name === '' && each.peerAddress === self.peer);
     if (learner === undefined) return;
     // etcd compares only the addresses. The ids serve as names, because an old member can have this node's name.
     const entries = members.map((each) => `${each === learner ? self.name : each.id}=https://${each.peerAddress}`);
-    return parts.join({ id: learner.id, initialCluster: entries.join() });
+    return deps.join({ id: learner.id, initialCluster: entries.join() });
   }
   const own = members.find((member) => member.id === id);
-  if (own === undefined) return parts.setAside();
-  if (!own.isLearner) await recordAddress(parts, { own, members }, call);
+  if (own === undefined) return deps.setAside();
+  if (!own.isLearner) await recordAddress(deps, { own, members }, call);
   const others = members.filter((member) => member.id !== id && !member.isLearner);
   const intact = others.filter((member) => !damaged.has(member.id));
-  if (damaged.has(id)) await handOver(parts, intact, call);
+  if (damaged.has(id)) await handOver(deps, intact, call);
   if (defragmenting !== id) return;
   try {
-    if (intact.length === others.length) await defragment(parts, others, call);
+    if (intact.length === others.length) await defragment(deps, others, call);
   } catch (error) {
     throwIfAborted(call.signal);
     throwIfBug(error);
-    parts.log.warn('The member of etcd could not be defragmented, which needs free space for a copy of it.', { error });
+    deps.log.warn('The member of etcd could not be defragmented, which needs free space for a copy of it.', { error });
   }
   await updateMemberChanges(kv, (now) => (now.defragmenting === id ? { defragmenting: undefined } : {}), call);
 }
@@ -61,7 +61,7 @@ export async function tendOwnMember(parts: OwnMemberParts, call: CallOptions): P
  * voters know the new one, so a crash at any point leaves it reachable.
  */
 async function recordAddress(
-  { etcd, cluster, self, answerAs, log }: OwnMemberParts,
+  { etcd, cluster, self, answerAs, log }: OwnMemberDependencies,
   { own, members }: { readonly own: EtcdMember; readonly members: readonly EtcdMember[] },
   call: CallOptions,
 ): Promise<void> {
@@ -79,8 +79,8 @@ async function recordAddress(
 }
 
 /** A damaged member must not lead, because the leader sends its file to every member that is new or far behind. */
-async function handOver(parts: OwnMemberParts, intact: readonly EtcdMember[], call: CallOptions): Promise<void> {
-  const { etcd, cluster, id, self } = parts;
+async function handOver(deps: OwnMemberDependencies, intact: readonly EtcdMember[], call: CallOptions): Promise<void> {
+  const { etcd, cluster, id, self } = deps;
   if ((await answerOf(etcd.status(self.client, call)))?.leader !== id) return;
   for (const successor of intact) {
     // etcd accepts no commits while it waits for a successor that is down.
@@ -93,8 +93,12 @@ async function handOver(parts: OwnMemberParts, intact: readonly EtcdMember[], ca
  * The node defragments its member itself, and keeps `defragmenting` set until that has ended. A call from the
  * coordinator could arrive late, when another member is already blocked.
  */
-async function defragment(parts: OwnMemberParts, others: readonly EtcdMember[], call: CallOptions): Promise<void> {
-  const { etcd, cluster, id, self, clock, log } = parts;
+async function defragment(
+  deps: OwnMemberDependencies,
+  others: readonly EtcdMember[],
+  call: CallOptions,
+): Promise<void> {
+  const { etcd, cluster, id, self, clock, log } = deps;
   const [successor] = others;
   if (successor !== undefined) await clock.sleep(clientsLeaveMs, call);
   // The decision can be old, for example if this node has restarted since.

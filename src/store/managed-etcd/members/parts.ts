@@ -15,7 +15,7 @@ export type DamagedMembers = ReadonlyMap<string, DatabaseMember['damage']>;
 
 export type EtcdCalls = Omit<EtcdControl, 'close'>;
 
-export type MemberParts = {
+export type MemberDependencies = {
   readonly kv: Kv;
   readonly etcd: EtcdCalls;
   /** The cluster id in hexadecimal. */

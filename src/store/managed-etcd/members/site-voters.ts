@@ -15,7 +15,7 @@ import type { ManagedNode } from '../managed-node.ts';
 import { connectMembers, memberReportCall } from './connection.ts';
 import { type ListedNode, MemberCoordinator } from './coordinator.ts';
 import { awaitedNodes, describeVoters, type VoterSurvey, whyVoterStays, whyWeaker } from './describe.ts';
-import { answerOf, type MemberParts } from './parts.ts';
+import { answerOf, type MemberDependencies } from './parts.ts';
 
 export type SiteVotersOptions = {
   readonly runner: JobRunner;
@@ -32,16 +32,16 @@ const maxBlockedMs = 60_000;
 
 export class SiteVoters {
   readonly #options: SiteVotersOptions;
-  readonly #parts: MemberParts;
+  readonly #deps: MemberDependencies;
 
   /** Starts the coordinator's job, which `stack` stops. */
   constructor(stack: AsyncDisposableStack, options: SiteVotersOptions) {
     const { node, cluster, storage } = options;
     this.#options = options;
-    this.#parts = { ...connectMembers(stack, node)(), kv: storage.repair.kv };
-    const { clock } = this.#parts;
+    this.#deps = { ...connectMembers(stack, node)(), kv: storage.repair.kv };
+    const { clock } = this.#deps;
     const coordinator = new MemberCoordinator({
-      ...this.#parts,
+      ...this.#deps,
       quotaBytes: node.quotaBytes,
       lostAfterMs: cluster.lostAfterMs,
       listNodes: (changes, call) => this.#listNodes(changes, call),
@@ -65,7 +65,7 @@ export class SiteVoters {
   /** Describes the voters for `status`. A voter that is about to be removed or blocked is not counted on. */
   async describe(call: CallOptions): Promise<DatabaseMembers> {
     const survey = await this.#survey(call);
-    using limit = deadline(this.#parts.clock, reportTimeoutMs, 'asking the nodes about their members', call);
+    using limit = deadline(this.#deps.clock, reportTimeoutMs, 'asking the nodes about their members', call);
     const failureOf = async ({ name, address }: ListedNode) => {
       const report = await answerOf(this.#options.node.ask(address, memberReportCall, undefined, limit));
       return report?.joinFailure === undefined ? [] : [{ node: name, reason: report.joinFailure }];
@@ -83,7 +83,7 @@ export class SiteVoters {
 
   /** Lets the node's voter move to another node. The node counts as leaving while it has no disks in use. */
   async markLeaving(name: string, call: CallOptions): Promise<void> {
-    const { kv } = this.#parts;
+    const { kv } = this.#deps;
     const id = (await readSiteRecord(kv, call)).nodes.find((node) => node.name === name)?.id;
     if (id === undefined || (await readMemberChanges(kv, call)).changes.leaving.includes(id)) return;
     await updateMemberChanges(kv, ({ leaving }) => ({ leaving: [...new Set([...leaving, id])] }), call);
@@ -94,7 +94,7 @@ export class SiteVoters {
    * for a minute. The site then goes on trying by itself.
    */
   async waitUntilLeft(name: string, call: CallOptions): Promise<void> {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     for (let unblockedMs = clock.monotonicMs(); !this.#hasActiveDisks(name); await clock.sleep(pauseMs, call)) {
       await this.markLeaving(name, call);
       const survey = await this.#survey(call);
@@ -107,10 +107,10 @@ export class SiteVoters {
   }
 
   async #survey(call: CallOptions): Promise<VoterSurvey> {
-    const { changes } = await readMemberChanges(this.#parts.kv, call);
+    const { changes } = await readMemberChanges(this.#deps.kv, call);
     const [nodes, listed, database] = await Promise.all([
       this.#listNodes(changes, call),
-      this.#parts.listMembers(call),
+      this.#deps.listMembers(call),
       this.#options.cluster.surveyDatabase(),
     ]);
     if (database === undefined) throw new CopysetError('bug', 'etcd has not described its members');
@@ -118,7 +118,7 @@ export class SiteVoters {
   }
 
   async #listNodes({ leaving }: MemberChanges, call: CallOptions): Promise<ListedNode[]> {
-    const { nodes } = await readSiteRecord(this.#parts.kv, call);
+    const { nodes } = await readSiteRecord(this.#deps.kv, call);
     return nodes.map(({ name, id, peer, address }) => {
       const state = this.#options.cluster.nodes.find((node) => node.name === name);
       return {
@@ -136,7 +136,7 @@ export class SiteVoters {
 
   /** A node no longer counts as leaving once it is forgotten or stores data again, as after `node drain --undo`. */
   async #dropOutdatedFlags(call: CallOptions): Promise<void> {
-    const { kv } = this.#parts;
+    const { kv } = this.#deps;
     const { changes, commitOf } = await readMemberChanges(kv, call);
     if (changes.leaving.length === 0) return;
     const isLeaving = ({ id, name }: SiteNode) => changes.leaving.includes(id) && !this.#hasActiveDisks(name);

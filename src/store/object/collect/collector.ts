@@ -162,7 +162,7 @@ export class Collector {
     const call = { signal };
     const confirmCatalog = history && (await this.#guardPass(history, call));
     // The two phases commit only cursors, and changes of the trash that have expectations.
-    const parts = { ...this.#options, kv: withRepeatedCommits(kv, clock), onProgress, confirmCatalog };
+    const deps = { ...this.#options, kv: withRepeatedCommits(kv, clock), onProgress, confirmCatalog };
     const { barrier, readSince } = this.#barrier ?? (await this.#barrierForPass(call));
     // If this pass fails, the next one needs a barrier that covers what this one has put into the trash.
     this.#barrier = undefined;
@@ -176,7 +176,7 @@ export class Collector {
     const blocks = await inventory.estimateBlocks(slice, call);
     this.#blocks = blocks / shareOf(slice);
     const liveSet = new LiveSet({ slice, blocks, pass: this.#passes++ });
-    const marking = new Marking(parts, liveSet, call);
+    const marking = new Marking(deps, liveSet, call);
     const { usage, ...marked } = await this.#waitFor(marking, marking.run());
     this.#usage = usage;
     const confirmMarks = once(() => this.#confirmAndKeep({ ...marked, liveSet, readSince, confirmCatalog }, call));
@@ -187,7 +187,7 @@ export class Collector {
     const isDue = ({ revision, record }: TrashEntry) => revision <= upTo && hasTrash && isOld(record.sinceMs);
     const writtenBeforeMs = Math.min(beganMs, writes.snapshot().running()?.oldestSinceMs ?? beganMs);
     const rules = { liveSet, isDue, writtenBeforeMs, confirmCatalog, confirmMarks };
-    const sweep = new Sweep(parts, rules, call);
+    const sweep = new Sweep(deps, rules, call);
     const answering = inventory.answering();
     await sweep.run();
     for (const [id, error] of sweep.leftOut) onLeftOut?.(id, error);

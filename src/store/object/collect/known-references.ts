@@ -43,14 +43,14 @@ export type Marks = Pick<KvStatus, 'incarnation'> & {
   readonly confirmCatalog: ConfirmCatalog | undefined;
 };
 
-type Parts = WalkContext & { readonly kv: Kv; readonly clock: Clock; readonly raiseBarrier: RaiseBarrier };
+type Dependencies = WalkContext & { readonly kv: Kv; readonly clock: Clock; readonly raiseBarrier: RaiseBarrier };
 
 /** Callers ask again about the blocks that do not fit. */
 const maxSuspects = 10_000;
 export const repairsDroppedAtOnce = 64;
 
 export class KnownReferences {
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   readonly #marks: Marks;
   readonly #catchUp = shareNextCall((call) =>
     this.#readChanges(call).catch((error: unknown) => {
@@ -65,8 +65,8 @@ export class KnownReferences {
   /** After a failed confirmation, a gap in the log or a possible rollback, the marks may lack a change. */
   #isInDoubt = false;
 
-  constructor(parts: Parts, marks: Marks) {
-    this.#parts = parts;
+  constructor(deps: Dependencies, marks: Marks) {
+    this.#deps = deps;
     this.#marks = marks;
     this.#lastChange = marks.lastChange;
   }
@@ -88,7 +88,7 @@ export class KnownReferences {
   }
 
   async #dropRepairsOf(suspects: readonly BlockLocation[], call: CallOptions): Promise<void> {
-    const { kv, raiseBarrier, clock } = this.#parts;
+    const { kv, raiseBarrier, clock } = this.#deps;
     // The wait for the writes can be long, and `findGarbage` should be quick meanwhile.
     await this.#catchUp(call);
     if (this.#unmarked(suspects).length === 0) return;
@@ -111,7 +111,7 @@ export class KnownReferences {
 
   async #confirm(call: CallOptions): Promise<void> {
     try {
-      await this.#parts.kv.confirmReads(this.#marks.readSince, call);
+      await this.#deps.kv.confirmReads(this.#marks.readSince, call);
       await this.#marks.confirmCatalog?.(call);
     } catch (error) {
       this.#isInDoubt = true;
@@ -125,7 +125,7 @@ export class KnownReferences {
   }
 
   async #readChanges(call: CallOptions): Promise<void> {
-    const { kv } = this.#parts;
+    const { kv } = this.#deps;
     const { liveSet, incarnation, confirmCatalog } = this.#marks;
     const { revision: end } = await kv.status(call);
     do {
@@ -133,7 +133,7 @@ export class KnownReferences {
       const last = changes.at(-1);
       if (last === undefined) break;
       const contents = changes.flatMap(contentsOf);
-      await mapBounded(contents, manifestsAtOnce, (content) => markContent(this.#parts, liveSet, content, call));
+      await mapBounded(contents, manifestsAtOnce, (content) => markContent(this.#deps, liveSet, content, call));
       this.#lastChange = last;
     } while (this.#lastChange.revision < end);
     if ((await kv.status(call)).incarnation !== incarnation) throw lostChanges();

@@ -73,7 +73,7 @@ type MarkingResult = Pick<KvStatus, 'incarnation'> & {
   readonly usage: ReadonlyMap<BucketId, BucketUsage>;
 };
 
-type MarkingParts = {
+type MarkingDependencies = {
   readonly kv: Kv;
   readonly blocks: BlockStore;
   readonly clock: Clock;
@@ -84,7 +84,7 @@ type MarkingParts = {
 
 /** One run of the mark phase. */
 export class Marking {
-  readonly #parts: MarkingParts;
+  readonly #deps: MarkingDependencies;
   readonly #liveSet: LiveSet;
   readonly #call: CallOptions;
   readonly #beganMs: number;
@@ -100,11 +100,11 @@ export class Marking {
   #followAtMs: number;
   #visited = 0;
 
-  constructor(parts: MarkingParts, liveSet: LiveSet, call: CallOptions = {}) {
-    this.#parts = parts;
+  constructor(deps: MarkingDependencies, liveSet: LiveSet, call: CallOptions = {}) {
+    this.#deps = deps;
     this.#liveSet = liveSet;
     this.#call = call;
-    this.#beganMs = parts.clock.monotonicMs();
+    this.#beganMs = deps.clock.monotonicMs();
     this.#followAtMs = this.#beganMs + followMs;
   }
 
@@ -116,7 +116,7 @@ export class Marking {
 
   /** Marks every block that is referenced when the scan ends. */
   async run(): Promise<MarkingResult> {
-    const [{ kv }, call] = [this.#parts, this.#call];
+    const [{ kv }, call] = [this.#deps, this.#call];
     const cursor = cursorNameOf(this.#liveSet.slice);
     const logged = await readRecord(kv, logCursorCodec, logCursorKey, call);
     const { trimmedTo, incarnation } = await kv.status(call);
@@ -142,7 +142,7 @@ export class Marking {
   }
 
   async #scan(): Promise<ReadonlyMap<BucketId, BucketUsage>> {
-    const [{ kv }, call] = [this.#parts, this.#call];
+    const [{ kv }, call] = [this.#deps, this.#call];
     const releasedTo = new Map<BucketId, number | undefined>();
     for await (const { key, record } of scanRecords(kv, logHeadCodec, allLogHeads, call))
       releasedTo.set(bucketOfVersion(key), record.releasedTo);
@@ -157,8 +157,8 @@ export class Marking {
   /** Returns a promise only if there is something to wait for, because most records need no I/O. */
   #visit(reference: Reference): Promise<void> | undefined {
     const isFull = this.#take(reference);
-    if (++this.#visited % recordsPerReport === 0) this.#parts.onProgress?.(recordsPerReport);
-    if (this.#parts.clock.monotonicMs() >= this.#followAtMs) return this.#catchUp();
+    if (++this.#visited % recordsPerReport === 0) this.#deps.onProgress?.(recordsPerReport);
+    if (this.#deps.clock.monotonicMs() >= this.#followAtMs) return this.#catchUp();
     return isFull ? this.#readManifests() : undefined;
   }
 
@@ -171,7 +171,7 @@ export class Marking {
   }
 
   async #catchUp(): Promise<void> {
-    const { kv, clock, confirmCatalog } = this.#parts;
+    const { kv, clock, confirmCatalog } = this.#deps;
     await confirmCatalog?.(this.#call);
     await this.#follow((await kv.status(this.#call)).revision);
     await this.#readManifests();
@@ -180,7 +180,7 @@ export class Marking {
 
   /** Reads the changes up to `end`, or as many as it can in `followMs`. Then it moves the cursor. */
   async #follow(end: Revision): Promise<void> {
-    const { kv, clock, onProgress } = this.#parts;
+    const { kv, clock, onProgress } = this.#deps;
     onProgress?.(0);
     for (const untilMs = clock.monotonicMs() + followMs; this.#followed < end && clock.monotonicMs() < untilMs;) {
       const changes = await changesAfter(kv, this.#lastChange, end, this.#call);
@@ -213,12 +213,12 @@ export class Marking {
   }
 
   async #readManifest(reference: Reference): Promise<void> {
-    const [{ kv, clock }, call] = [this.#parts, this.#call];
+    const [{ kv, clock }, call] = [this.#deps, this.#call];
     const startMs = clock.monotonicMs();
     const lastMs = startMs + Math.min(retries.maxMs, startMs - this.#beganMs) - retries.pauseMs;
     try {
       for (;;) {
-        const error = await markContent(this.#parts, this.#liveSet, reference.record, call).catch(toCopysetError);
+        const error = await markContent(this.#deps, this.#liveSet, reference.record, call).catch(toCopysetError);
         if (error === undefined) return;
         throwIfBug(error);
         throwIfAborted(call.signal);

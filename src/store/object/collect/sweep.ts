@@ -41,7 +41,7 @@ const trashPage = 100;
 const batchesAtOnce = 4;
 const candidatesAtOnce = 1000;
 
-type SweepParts = {
+type SweepDependencies = {
   readonly kv: Kv;
   readonly blocks: BlockStore;
   readonly inventory: BlockInventory;
@@ -72,7 +72,7 @@ export class Sweep {
   readonly leftOut = new Map<VolumeId, CopysetError>();
   /** The volumes in `leftOut` that have not come back. */
   readonly #absent = new Set<VolumeId>();
-  readonly #parts: SweepParts;
+  readonly #deps: SweepDependencies;
   readonly #rules: SweepRules;
   readonly #call: CallOptions;
   /** Blocks for the trash, in ascending order. */
@@ -80,8 +80,8 @@ export class Sweep {
   /** The first candidates for which the catalog had no space. */
   #refused: readonly BlockLocation[] | undefined;
 
-  constructor(parts: SweepParts, rules: SweepRules, call: CallOptions) {
-    this.#parts = parts;
+  constructor(deps: SweepDependencies, rules: SweepRules, call: CallOptions) {
+    this.#deps = deps;
     this.#rules = rules;
     this.#call = call;
   }
@@ -109,7 +109,7 @@ export class Sweep {
     const onJoin = (id: VolumeId) => void this.#absent.delete(id);
     const keys = keysOf('trash', slice);
     let { from } = keys;
-    for await (const items of this.#parts.inventory.scanPages(slice, { ...this.#call, onFailure, onJoin })) {
+    for await (const items of this.#deps.inventory.scanPages(slice, { ...this.#call, onFailure, onJoin })) {
       const to = successor(trashKey((items.at(-1) as InventoryItem).address));
       yield { items, trash: { from, to } };
       from = to;
@@ -124,7 +124,7 @@ export class Sweep {
 
   /** Resolves with the blocks of the batch that belong into the trash. */
   async #sweep(items: readonly InventoryItem[], { from, to }: KeyRange): Promise<BlockLocation[]> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock } = this.#deps;
     const { liveSet, writtenBeforeMs } = this.#rules;
     const unmarked = new Map<string, InventoryItem>();
     for (const item of items) {
@@ -134,7 +134,7 @@ export class Sweep {
     }
     for (let next = from; ;) {
       throwIfAborted(this.#call.signal);
-      this.#parts.onProgress?.(next === from ? items.length : 0);
+      this.#deps.onProgress?.(next === from ? items.length : 0);
       const seen = await readTrash(kv, { from: next, to, limit: trashPage }, this.#call);
       const last = seen.at(-1);
       if (last === undefined) break;
@@ -149,7 +149,7 @@ export class Sweep {
   }
 
   async #emptyPage(seen: readonly TrashEntry[], range: KeyRange, listed: ReadonlyMap<string, InventoryItem>) {
-    const [{ kv, blocks, clock }, call] = [this.#parts, this.#call];
+    const [{ kv, blocks, clock }, call] = [this.#deps, this.#call];
     const { liveSet, isDue, confirmCatalog } = this.#rules;
     const isReferenced = ({ block }: TrashEntry) => liveSet.has(block);
     const isExpired = (entry: TrashEntry) => !isReferenced(entry) && isDue(entry);
@@ -182,7 +182,7 @@ export class Sweep {
   }
 
   async #fillTrash(): Promise<void> {
-    const [{ kv, clock }, call] = [this.#parts, this.#call];
+    const [{ kv, clock }, call] = [this.#deps, this.#call];
     const candidates = this.#candidates.splice(0);
     if (this.#refused !== undefined) return;
     if (candidates.length > 0) await this.#rules.confirmMarks();
@@ -199,7 +199,7 @@ export class Sweep {
    * comes after all deletes, because it fails if the reserve is used up.
    */
   async #useReserve(): Promise<void> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock } = this.#deps;
     const essential = { ...this.#call, isEssential: true };
     this.counts.trashed += await trashBlocks(kv, this.#refused ?? [], clock.wallMs(), essential);
   }

@@ -19,12 +19,12 @@ async function startUploads({ count = 1, waitsForServer = false, othersWait = tr
     timers.add(entry);
     return () => timers.delete(entry);
   };
-  const parts = { clock: { ...systemClock, timer }, random: context.random };
+  const deps = { clock: { ...systemClock, timer }, random: context.random };
   const sinks: ByteSink[] = [];
   const receive = (sink: ByteSink) => new Promise<never>(() => sinks.push(sink));
   const body = { ...bodyOf(new Uint8Array()), buffers: { receive, waitsForServer }, declaredBytes: blockBytes };
   for (let upload = 0; upload < count; upload++) {
-    const filler = new BodyFiller(body, { classId: 3, md5Etags: false }, parts);
+    const filler = new BodyFiller(body, { classId: 3, md5Etags: false }, deps);
     void new BlockReservations(context, filler, { classId: 3, blockBytes, maxStoredBytes: blockBytes }).fillNext();
   }
   await expect.poll(() => sinks.length).toBe(count);

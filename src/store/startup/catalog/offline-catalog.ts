@@ -52,8 +52,8 @@ export function compareCatalogs(directory: string, url: string, call: CallOption
 export async function readOfflineStore(directory: string): Promise<StoreEntry | undefined> {
   let entry: StoreEntry | undefined;
   const work: Work = async (store, folder) => {
-    const parts = { jobs: new Jobs(systemClock), clock: systemClock, random: systemRandom, log: silentLog };
-    const catalog = await openCatalog({ ...parts, directory: store, folder, waitsForJournals: false });
+    const deps = { jobs: new Jobs(systemClock), clock: systemClock, random: systemRandom, log: silentLog };
+    const catalog = await openCatalog({ ...deps, directory: store, folder, waitsForJournals: false });
     entry = (await readRecord(catalog.kv, storeCodec, storeKey).finally(() => catalog.close()))?.record;
   };
   await Array.fromAsync(run(directory, { kind: 'catalog-verify', unit: 'records' }, work));

@@ -109,7 +109,7 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
   const places = (directory.initialised ? local : first).map(journalPlace);
   const database = await openDatabase({ folder, random, log });
   const kv = await openWithJournals(database, places, options);
-  const parts = {
+  const deps = {
     databasePath: databasePath(folder),
     database,
     verifyJournals: (call: CallOptions) => verifyOpenJournals(kv, call),
@@ -124,10 +124,10 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
     checkSpace: (call) => database.maintain(call),
     journalVolumes: () => kv.journalStatus().members,
     journals: () => kv.journalStatus().places,
-    verifyRecords: (call = {}) => verifyRecords(database, parts, call),
+    verifyRecords: (call = {}) => verifyRecords(database, deps, call),
     // A journal is repaired from the database, and reading a damaged one would give that up.
     scrubJournals: (scrub) =>
-      kv.scrubJournals({ ...scrub, mayRepair: async () => !(await isDamagedLastCopy(parts, scrub)) }),
+      kv.scrubJournals({ ...scrub, mayRepair: async () => !(await isDamagedLastCopy(deps, scrub)) }),
     moveJournals: async (volumes) => {
       await Promise.all(volumes.map((known) => createJournalFolder(known, clock)));
       await kv.changeJournals(volumes.map(journalPlace));
@@ -139,7 +139,7 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
     },
     verifyCatalog: (scope, call) =>
       jobs.follow(
-        jobs.start({ kind: 'catalog-verify', unit: 'revisions' }, (job) => verifyCatalog(parts, scope, job)),
+        jobs.start({ kind: 'catalog-verify', unit: 'revisions' }, (job) => verifyCatalog(deps, scope, job)),
         call,
       ),
     rebuildCatalog: () => {
@@ -281,7 +281,7 @@ async function verifyOpenJournals(kv: JournaledKv, call: CallOptions): Promise<J
   });
 }
 
-export type CatalogParts = {
+export type CatalogDependencies = {
   readonly databasePath: string;
   /** The open database, if a server is running. */
   readonly database?: SqliteKv;
@@ -290,13 +290,13 @@ export type CatalogParts = {
 
 /** Checks the database and the journals, with or without a running server. Fails if anything is damaged or missing. */
 export async function verifyCatalog(
-  parts: CatalogParts,
+  deps: CatalogDependencies,
   { journalsOnly }: VerifyScope,
   job: JobControl,
 ): Promise<void> {
-  const journals = await parts.verifyJournals(job);
+  const journals = await deps.verifyJournals(job);
   const findings = [
-    ...(journalsOnly ? [] : await checkDatabase(parts, journals, job)),
+    ...(journalsOnly ? [] : await checkDatabase(deps, journals, job)),
     ...journals.flatMap(journalFindings),
   ];
   for (const finding of findings) job.find(finding);
@@ -314,25 +314,30 @@ function summaryOf([first, ...others]: readonly Finding[]): string {
  * read, so that the server keeps serving the intact records.
  */
 function verifyDatabase(
-  parts: CatalogParts,
+  deps: CatalogDependencies,
   journals: readonly JournalVerification[],
   options: VerifyOptions,
 ): Promise<Verification> {
-  return parts.database !== undefined && canRebuild(journals)
-    ? parts.database.verify(options)
-    : verifyFile(parts, options);
+  return deps.database !== undefined && canRebuild(journals)
+    ? deps.database.verify(options)
+    : verifyFile(deps, options);
 }
 
 /** Works like `verifyDatabase`, but reads the journals only if the database is damaged. */
-async function verifyRecords(database: SqliteKv, parts: CatalogParts, options: VerifyOptions): Promise<Verification> {
-  const found = await verifyFile(parts, options);
-  return found.problems.length > 0 && canRebuild(await parts.verifyJournals(options))
-    ? database.verify(options)
-    : found;
+async function verifyRecords(
+  database: SqliteKv,
+  deps: CatalogDependencies,
+  options: VerifyOptions,
+): Promise<Verification> {
+  const found = await verifyFile(deps, options);
+  return found.problems.length > 0 && canRebuild(await deps.verifyJournals(options)) ? database.verify(options) : found;
 }
 
 /** A file that cannot be opened is a finding, too. */
-function verifyFile({ database, databasePath: path }: CatalogParts, options: VerifyOptions): Promise<Verification> {
+function verifyFile(
+  { database, databasePath: path }: CatalogDependencies,
+  options: VerifyOptions,
+): Promise<Verification> {
   return (database?.examine(options) ?? verifyCatalogFile(path, options)).catch((error: unknown) => {
     throwIfAborted(options.signal);
     if (isCopysetError(error, 'busy', 'closed')) throw error;
@@ -345,19 +350,19 @@ function canRebuild(journals: readonly JournalVerification[]): boolean {
   return 2 * intact.length > journals.length;
 }
 
-async function isDamagedLastCopy(parts: CatalogParts, { signal }: CallOptions): Promise<boolean> {
-  const { problems } = await verifyFile(parts, { signal });
-  return problems.length > 0 && !canRebuild(await parts.verifyJournals({ signal }));
+async function isDamagedLastCopy(deps: CatalogDependencies, { signal }: CallOptions): Promise<boolean> {
+  const { problems } = await verifyFile(deps, { signal });
+  return problems.length > 0 && !canRebuild(await deps.verifyJournals({ signal }));
 }
 
 async function checkDatabase(
-  parts: CatalogParts,
+  deps: CatalogDependencies,
   journals: readonly JournalVerification[],
   { signal }: CallOptions,
 ): Promise<Finding[]> {
-  const where = parts.databasePath;
+  const where = deps.databasePath;
   try {
-    const { problems } = await verifyDatabase(parts, journals, { signal });
+    const { problems } = await verifyDatabase(deps, journals, { signal });
     return problems.map((problem) => ({ where, problem }));
   } catch (error) {
     throwIfAborted(signal);

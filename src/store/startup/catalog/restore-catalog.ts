@@ -91,8 +91,8 @@ async function intoSqlite(restore: CatalogRestore): Promise<RestoredCatalog> {
   if (source !== undefined) await directory.remember({ id: source.id, path: source.path });
   // The journal needs a disk. Its path must differ from those of the lost volumes, which the catalog still lists.
   const newDisk = directory.local[0] ?? (await directory.make(join(path, 'volumes', `restored-${newId(random)}`)));
-  const parts = { directory, folder: join(path, 'catalog'), jobs: new Jobs(clock), clock, random, log };
-  const catalog = await openCatalog({ ...parts, waitsForJournals: false });
+  const deps = { directory, folder: join(path, 'catalog'), jobs: new Jobs(clock), clock, random, log };
+  const catalog = await openCatalog({ ...deps, waitsForJournals: false });
   await directory.markInitialised();
   const volumes = await loadAndClose(catalog, restore);
   // The directory takes the place of the node that had the disk.

@@ -42,7 +42,7 @@ import { wrapVolume } from '../../volume/wrap-volume.ts';
 import { ClaimWriter } from './claim-writer.ts';
 
 /** `holder` identifies this data directory on this machine; see directory/holder.ts. */
-type Parts = {
+type Dependencies = {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -58,12 +58,12 @@ const idlePausesMs = { database: 2_000, journals: 10_000 };
 const lastClaimsMs = { engine: 8_000, directory: 2_000 };
 
 export class VolumeClaims {
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   readonly #writers = new Set<ClaimWriter>();
   #catalog: Catalog | undefined;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
   /** No volume that needs a claim can be opened before this call. */
@@ -81,11 +81,11 @@ export class VolumeClaims {
   async admit(volume: VolumeId, files: Files, call: CallOptions): Promise<void> {
     if (this.#catalog === undefined) throw new CopysetError('busy', 'the catalog is not open');
     const { kv } = this.#catalog;
-    const foreign = await findForeignClaim(kv, files, this.#parts.holder, call);
+    const foreign = await findForeignClaim(kv, files, this.#deps.holder, call);
     if (foreign === undefined) return stopWithholding(kv, volume, call);
     const why = 'was used with another copy of the catalog';
     if (await withhold(kv, volume, foreign, call))
-      this.#parts.log.error(`Volume is not opened, because it ${why}. See \`copyset status\`.`, { volume });
+      this.#deps.log.error(`Volume is not opened, because it ${why}. See \`copyset status\`.`, { volume });
     throw new CopysetError('volume.foreign', `volume ${volume} ${why}`, { details: { what: 'claim' } });
   }
 
@@ -94,11 +94,11 @@ export class VolumeClaims {
     // The server has stopped while the volume was opened, and is about to close it.
     if (this.#catalog === undefined) return volume;
     const { kv, hasJournals } = this.#catalog;
-    const { holder, ...parts } = this.#parts;
+    const { holder, ...deps } = this.#deps;
     const pace = isInEngine
       ? { idlePauseMs: hasJournals ? idlePausesMs.journals : idlePausesMs.database, lastClaimMs: lastClaimsMs.engine }
       : { idlePauseMs: Number.POSITIVE_INFINITY, lastClaimMs: lastClaimsMs.directory, holder };
-    const writer = new ClaimWriter({ ...parts, kv, volume, ...files, ...pace });
+    const writer = new ClaimWriter({ ...deps, kv, volume, ...files, ...pace });
     this.#writers.add(writer);
     await writer.started;
     return wrapVolume(volume, {

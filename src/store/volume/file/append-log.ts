@@ -68,7 +68,7 @@ export type ActiveSegment = {
   change?: string | undefined;
 };
 
-export type AppendLogParts = {
+export type AppendLogDependencies = {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly identity: VolumeIdentity;
@@ -96,7 +96,7 @@ const smallSidecarBytes = 2 ** 20;
 const maxSidecarBytes = 2 ** 23;
 
 export class AppendLog {
-  readonly #parts: AppendLogParts;
+  readonly #deps: AppendLogDependencies;
   readonly #queue: Job[] = [];
   /** The last unfinished put or delete of each address. */
   readonly #pending = new CallTable<Job, string>();
@@ -114,21 +114,21 @@ export class AppendLog {
   #scheduled = false;
   #closed = false;
 
-  constructor(parts: AppendLogParts) {
-    this.#parts = parts;
-    this.#firstEnd = alignUp(segmentHeaderBytes, parts.writer.alignBytes);
-    const { disk, clock, limits } = parts;
+  constructor(deps: AppendLogDependencies) {
+    this.#deps = deps;
+    this.#firstEnd = alignUp(segmentHeaderBytes, deps.writer.alignBytes);
+    const { disk, clock, limits } = deps;
     this.#space = new FreeSpace({
       disk,
       clock,
       plentyBytes: limits.reserveBytes + plentyBytes,
       maxAgeMs: spaceMaxAgeMs,
     });
-    this.#decoyFile = new DecoyFile(disk, parts.writer);
-    this.#active = parts.active;
-    this.#nextSegment = parts.nextSegment;
-    this.#nextSequence = parts.nextSequence;
-    this.#position = parts.nextSequence - 1;
+    this.#decoyFile = new DecoyFile(disk, deps.writer);
+    this.#active = deps.active;
+    this.#nextSegment = deps.nextSegment;
+    this.#nextSequence = deps.nextSequence;
+    this.#position = deps.nextSequence - 1;
   }
 
   /** The sequence number of the last durable put or delete. */
@@ -182,7 +182,7 @@ export class AppendLog {
   segmentCut(segment: number, bytes: number): Promise<void> {
     return this.#runExclusive(async () => {
       // Many callers may notice the same cut, and each would scan the whole index.
-      if (bytes < (this.#parts.ledger.segment(segment)?.bytes ?? 0)) await this.#lose(segment, bytes);
+      if (bytes < (this.#deps.ledger.segment(segment)?.bytes ?? 0)) await this.#lose(segment, bytes);
     });
   }
 
@@ -194,7 +194,7 @@ export class AppendLog {
 
   /** The sidecar cannot vouch for this, because it is not synced. A failure leaves an older record, which is valid. */
   async #saveSyncedEnd(): Promise<void> {
-    const { ledger, positionFile } = this.#parts;
+    const { ledger, positionFile } = this.#deps;
     const newest = ledger.segment(this.#active?.segment ?? this.#nextSegment - 1);
     const synced = newest && { segment: newest.segment, syncedBytes: newest.bytes };
     await positionFile.save(synced ?? {}).catch(throwIfBug);
@@ -216,10 +216,10 @@ export class AppendLog {
   }
 
   #admit(job: Job): Job {
-    const { maxQueuedJobs, maxQueuedBytes } = this.#parts.limits;
+    const { maxQueuedJobs, maxQueuedBytes } = this.#deps.limits;
     const fits = this.#queue.length < maxQueuedJobs && this.#queuedBytes + job.frameBytes <= maxQueuedBytes;
     if (fits || this.#queue.length === 0) return job;
-    throw new CopysetError('busy', `${this.#parts.disk.root}: too many writes are waiting`);
+    throw new CopysetError('busy', `${this.#deps.disk.root}: too many writes are waiting`);
   }
 
   async #write(address: BlockAddress, job: Job): Promise<void> {
@@ -234,7 +234,7 @@ export class AppendLog {
   }
 
   #enqueue(job: Job): void {
-    if (this.#closed) throw new CopysetError('closed', `${this.#parts.disk.root}: the volume is closed`);
+    if (this.#closed) throw new CopysetError('closed', `${this.#deps.disk.root}: the volume is closed`);
     this.#queue.push(job);
     this.#queuedBytes += job.frameBytes;
     if (!this.#scheduled) this.#schedule();
@@ -244,7 +244,7 @@ export class AppendLog {
   #schedule(): void {
     this.#scheduled = true;
     void this.#runExclusive(async () => {
-      const { gather } = this.#parts;
+      const { gather } = this.#deps;
       if (gather !== undefined && this.#queuedBytes < largeFrameBytes) await gather(() => this.#queue.length);
       this.#scheduled = false;
       await this.#appendGroup(this.#nextGroup());
@@ -260,7 +260,7 @@ export class AppendLog {
 
   /** Takes the jobs that the next write and sync will cover. */
   #nextGroup(): Job[] {
-    const { limits, writer } = this.#parts;
+    const { limits, writer } = this.#deps;
     const { alignBytes } = writer;
     const wholeBytes = limits.segmentBytes - (limits.segmentBytes % alignBytes);
     const group = takeGroup(this.#queue, {
@@ -275,7 +275,7 @@ export class AppendLog {
 
   async #appendGroup(group: readonly Job[]): Promise<void> {
     const [jobs, decoys] = [group.filter(({ isDecoy }) => !isDecoy), group.filter(({ isDecoy }) => isDecoy)];
-    const { guard, disk, limits, onGroup } = this.#parts;
+    const { guard, disk, limits, onGroup } = this.#deps;
     let roomBytes: number | undefined;
     try {
       if (guard.retired !== undefined) throw guard.retired;
@@ -298,7 +298,7 @@ export class AppendLog {
 
   /** Both files are synced at the same time, so that a group with decoys takes no longer than one without. */
   async #appendWithDecoys({ written, roomBytes }: AdmittedJobs, decoys: readonly Job[]): Promise<void> {
-    const { identity, writer } = this.#parts;
+    const { identity, writer } = this.#deps;
     if (groupBytes(decoys, writer.alignBytes) <= roomBytes) {
       const position = this.#decoyFile.end;
       const frames = placeGroup(decoys, { segment: 0, position, sequence: 0, writtenAtMs: 0 }, writer.alignBytes);
@@ -311,14 +311,14 @@ export class AppendLog {
   #refuse(jobs: readonly Job[], error: unknown): void {
     for (const { content, address, done } of jobs) {
       if (content.kind === 'delete' && isCopysetError(error, 'disk.full')) {
-        this.#parts.ledger.dropped(address);
+        this.#deps.ledger.dropped(address);
         done.resolve();
       } else done.reject(error);
     }
   }
 
   async #append(jobs: readonly Job[]): Promise<void> {
-    const { clock, identity, ledger, writer } = this.#parts;
+    const { clock, identity, ledger, writer } = this.#deps;
     const { alignBytes } = writer;
     if (this.#active !== undefined && this.#active.file.changeMarker?.() !== this.#active.change)
       await this.#checkLength(this.#active);
@@ -349,17 +349,17 @@ export class AppendLog {
 
   #account({ content }: Job, frame: Frame, { records }: ActiveSegment): void {
     records.add(frame);
-    if (content.kind === 'move') this.#parts.ledger.moved(content.from, frame);
+    if (content.kind === 'move') this.#deps.ledger.moved(content.from, frame);
     else {
-      const replaced = content.kind === 'put' ? this.#parts.ledger.find(frame.address) : undefined;
-      if (replaced !== undefined) this.#parts.positionFile.noteReplaced(replaced);
-      this.#parts.ledger.appended(frame);
+      const replaced = content.kind === 'put' ? this.#deps.ledger.find(frame.address) : undefined;
+      if (replaced !== undefined) this.#deps.positionFile.noteReplaced(replaced);
+      this.#deps.ledger.appended(frame);
       this.#position = frame.sequence;
     }
   }
 
   async #writeDurably(active: ActiveSegment, pieces: readonly Uint8Array[]): Promise<void> {
-    const { disk, guard, writer } = this.#parts;
+    const { disk, guard, writer } = this.#deps;
     await writer.write(active.file, pieces, active.end);
     await active.file.sync().catch(guard.syncFailed);
     if (!active.nameIsDurable) await disk.syncDirectory(segmentsPath).catch(guard.syncFailed);
@@ -371,12 +371,12 @@ export class AppendLog {
 
   /** Truncates a failed group, because its frames, especially tombstones, must not reappear at the next start. */
   async #cutOff(active: ActiveSegment): Promise<void> {
-    if (this.#parts.guard.retired !== undefined || this.#active !== active) return;
+    if (this.#deps.guard.retired !== undefined || this.#active !== active) return;
     try {
       await active.file.truncate(active.end);
       await active.file.sync();
     } catch (error) {
-      throw await this.#parts.guard.retire(error);
+      throw await this.#deps.guard.retire(error);
     }
   }
 
@@ -384,12 +384,12 @@ export class AppendLog {
   #segmentFor(bytes: number): ActiveSegment | undefined {
     if (this.#active === undefined || this.#active.records.bytes.byteLength >= maxSidecarBytes) return undefined;
     const { end } = this.#active;
-    return end + bytes <= this.#parts.limits.segmentBytes || end === this.#firstEnd ? this.#active : undefined;
+    return end + bytes <= this.#deps.limits.segmentBytes || end === this.#firstEnd ? this.#active : undefined;
   }
 
   async #newSegment(): Promise<ActiveSegment> {
     if (this.#active !== undefined) await this.#seal(this.#active);
-    const { identity, ledger } = this.#parts;
+    const { identity, ledger } = this.#deps;
     const segment = this.#nextSegment++;
     const file = await this.#createFile(segment);
     ledger.segmentOpened(segment);
@@ -404,7 +404,7 @@ export class AppendLog {
    * Creates a segment's file with its header. A file that a failure leaves is harmless, because it has no frames.
    */
   async #createFile(segment: number): Promise<DiskFile> {
-    const { disk, clock, identity, guard, writer } = this.#parts;
+    const { disk, clock, identity, guard, writer } = this.#deps;
     const path = segmentPath(segment);
     await guard.check(disk);
     const file = await disk.open(path, 'create-new', { direct: writer.direct });
@@ -424,11 +424,11 @@ export class AppendLog {
     // Errors do not matter, because all data is durable.
     await Promise.allSettled([this.#sidecarWrite, active.file.close()]);
     await this.#writeSidecar(active);
-    this.#parts.ledger.segmentSealed(active.segment);
+    this.#deps.ledger.segmentSealed(active.segment);
   }
 
   /** Starts writing the sidecar if it is due. The next group does not wait for it, because the device would be idle. */
-  #writeSidecarIfDue(afterBytes = this.#parts.limits.checkpointBytes): void {
+  #writeSidecarIfDue(afterBytes = this.#deps.limits.checkpointBytes): void {
     const active = this.#active;
     if (active === undefined || active.end - active.listedEnd < afterBytes) return;
     this.#sidecarWrite ??= this.#writeSidecar(active).finally(() => {
@@ -438,7 +438,7 @@ export class AppendLog {
 
   /** Writes the sidecar of a segment. A missing sidecar loses no data; it only makes the next start slower. */
   async #writeSidecar(active: ActiveSegment): Promise<void> {
-    const { disk, identity, ledger, guard } = this.#parts;
+    const { disk, identity, ledger, guard } = this.#deps;
     const { segment, end, listedEnd } = active;
     const records = active.records.bytes; // This is a snapshot; later groups add more records.
     if (end === listedEnd || guard.retired !== undefined) return;
@@ -451,7 +451,7 @@ export class AppendLog {
 
   /** Gives up a whole segment, or everything after its first `keptBytes`. */
   async #lose(segment: number, keptBytes?: number): Promise<void> {
-    const { ledger } = this.#parts;
+    const { ledger } = this.#deps;
     const active = this.#active?.segment === segment ? this.#active : undefined;
     if (active !== undefined) this.#active = undefined;
     await Promise.allSettled([this.#sidecarWrite, active?.file.close()]);

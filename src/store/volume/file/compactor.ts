@@ -63,7 +63,7 @@ export type CompactionLimits = CompactionBounds & {
   readonly bytesPerSecond: number;
 };
 
-export type CompactorParts = {
+export type CompactorDependencies = {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly identity: VolumeIdentity;
@@ -95,7 +95,7 @@ export const idleAfterMs = 15_000;
 export const retryAfterMs = 10 * 60_000;
 
 export class Compactor {
-  readonly #parts: CompactorParts;
+  readonly #deps: CompactorDependencies;
   readonly #reportDamage: (frame: Frame) => void;
   readonly #closing = new AbortController();
   /** The segments whose compaction failed, with their live bytes at the time of the failure. */
@@ -115,26 +115,26 @@ export class Compactor {
   #failure: CopysetError | undefined;
   #retryAtMs: number | undefined;
 
-  constructor(parts: CompactorParts) {
-    this.#parts = parts;
-    this.#reportDamage = reportOnce(parts.onDamage);
+  constructor(deps: CompactorDependencies) {
+    this.#deps = deps;
+    this.#reportDamage = reportOnce(deps.onDamage);
   }
 
   /** Why the last compaction has failed, as long as the volume has too much garbage. */
   get failure(): CopysetError | undefined {
-    const { guard, ledger, limits } = this.#parts;
+    const { guard, ledger, limits } = this.#deps;
     return guard.retired === undefined && (this.#isLow || needsCompaction(ledger, limits)) ? this.#failure : undefined;
   }
 
   /** The garbage that compaction can remove if the disk has this much free space for its copies. */
   reclaimableBytes(freeBytes: number): number {
-    const { guard, limits } = this.#parts;
+    const { guard, limits } = this.#deps;
     const lacksRoom = freeBytes < limits.spareBytes || (this.#running === undefined && freeBytes <= this.#stuckAtBytes);
     return lacksRoom || guard.retired !== undefined ? 0 : this.#workLeftBytes;
   }
 
   get #workLeftBytes(): number {
-    const { ledger } = this.#parts;
+    const { ledger } = this.#deps;
     if (this.#closing.signal.aborted) return 0;
     const failedBytes = this.#failed
       .keys()
@@ -161,13 +161,13 @@ export class Compactor {
    */
   wake(roomBytes?: number): void {
     this.#roomBytes = roomBytes ?? this.#roomBytes;
-    const isSearchDue = ++this.#groupsSinceSearch * segmentsPerGroup >= this.#parts.ledger.segmentCount;
+    const isSearchDue = ++this.#groupsSinceSearch * segmentsPerGroup >= this.#deps.ledger.segmentCount;
     if (isSearchDue && this.#isNeeded()) this.#start();
   }
 
   /** Call this regularly. It starts a compaction once the volume has become idle. */
   noticeIdleness(): void {
-    const { clock, ledger } = this.#parts;
+    const { clock, ledger } = this.#deps;
     const nowMs = clock.monotonicMs();
     if (ledger.storedBytes !== this.#content.bytes)
       this.#content = { bytes: ledger.storedBytes, sinceMs: nowMs, isIdle: false };
@@ -178,7 +178,7 @@ export class Compactor {
 
   /** Call this regularly. It repeats the compactions that have failed, once their pause is over. */
   retryIfDue(): void {
-    if (this.#retryAtMs === undefined || this.#parts.clock.monotonicMs() < this.#retryAtMs) return;
+    if (this.#retryAtMs === undefined || this.#deps.clock.monotonicMs() < this.#retryAtMs) return;
     // A running compaction must get past the failing segments first.
     if (this.#running !== undefined) return;
     this.#retryAtMs = undefined;
@@ -187,22 +187,22 @@ export class Compactor {
   }
 
   get #isIdle(): boolean {
-    return this.#content.isIdle && this.#content.bytes === this.#parts.ledger.storedBytes;
+    return this.#content.isIdle && this.#content.bytes === this.#deps.ledger.storedBytes;
   }
 
   get #isTight(): boolean {
-    return this.#roomBytes < this.#parts.limits.tightBytes || !this.#waiting.isEmpty;
+    return this.#roomBytes < this.#deps.limits.tightBytes || !this.#waiting.isEmpty;
   }
 
   get #isLow(): boolean {
-    const { ledger, limits } = this.#parts;
+    const { ledger, limits } = this.#deps;
     return this.#roomBytes < limits.lowBytes && ledger.reclaimableBytes > limits.minGarbageBytes;
   }
 
   /** This falls from 1, where space becomes low, to 0, where it is tight. */
   get #slack(): number {
     if (this.#isTight) return 0;
-    return this.#isLow ? Math.max(0, this.#roomBytes / this.#parts.limits.lowBytes) : 1;
+    return this.#isLow ? Math.max(0, this.#roomBytes / this.#deps.limits.lowBytes) : 1;
   }
 
   #start(): void {
@@ -223,7 +223,7 @@ export class Compactor {
 
   /** Stops after the current frame. */
   async close(): Promise<void> {
-    this.#closing.abort(new CopysetError('closed', `${this.#parts.disk.root}: the volume is closed`));
+    this.#closing.abort(new CopysetError('closed', `${this.#deps.disk.root}: the volume is closed`));
     await this.#running;
   }
 
@@ -233,7 +233,7 @@ export class Compactor {
 
   /** A segment is compacted now if more than this fraction of it is garbage. */
   #minShare(): number {
-    const { guard, ledger, limits } = this.#parts;
+    const { guard, ledger, limits } = this.#deps;
     if (guard.retired !== undefined) return 1;
     if (needsCompaction(ledger, limits) || ledger.tombstones > Math.max(limits.minTombstones, ledger.blocks / 2))
       return 0;
@@ -266,15 +266,15 @@ export class Compactor {
     } catch (cause) {
       const error = toCopysetError(cause);
       if (error.kind === 'bug' || this.#mustStop(error)) throw error;
-      this.#failed.set(segment, this.#parts.ledger.segment(segment)?.liveBytes ?? 0);
+      this.#failed.set(segment, this.#deps.ledger.segment(segment)?.liveBytes ?? 0);
       this.#noteFailure(error);
     }
   }
 
   #noteFailure(error: CopysetError): void {
     this.#failure = error;
-    this.#retryAtMs = this.#parts.clock.monotonicMs() + retryAfterMs;
-    this.#parts.onProblem(error);
+    this.#retryAtMs = this.#deps.clock.monotonicMs() + retryAfterMs;
+    this.#deps.onProblem(error);
   }
 
   /** Whether the error means that compaction must stop. Such errors are reported elsewhere. */
@@ -287,7 +287,7 @@ export class Compactor {
    * a retry is due. A segment is also skipped while there is no space to copy its live data.
    */
   async #victim(): Promise<SegmentAccount | undefined> {
-    const { disk, ledger, limits, writer } = this.#parts;
+    const { disk, ledger, limits, writer } = this.#deps;
     if (this.#closing.signal.aborted || !this.#isNeeded()) return undefined;
     const { freeBytes } = await disk.space();
     const avoided = ({ segment, liveBytes }: SegmentAccount) =>
@@ -301,7 +301,7 @@ export class Compactor {
   }
 
   async #rewrite(segment: number): Promise<void> {
-    const { disk, identity, ledger, log, writer } = this.#parts;
+    const { disk, identity, ledger, log, writer } = this.#deps;
     await log.seal(segment);
     const segmentBytes = ledger.segment(segment)?.bytes ?? 0;
     const { records } = await readSealed(disk, identity, { segment, segmentBytes });
@@ -323,20 +323,20 @@ export class Compactor {
 
   /** A truncated file that was put back has blocks that the ledger lacks, and they may be the only copies. */
   async #mayHaveUnknownFrames(segment: number): Promise<boolean> {
-    const entry = await this.#parts.disk.stat(segmentPath(segment));
-    const account = this.#parts.ledger.segment(segment);
+    const entry = await this.#deps.disk.stat(segmentPath(segment));
+    const account = this.#deps.ledger.segment(segment);
     return account === undefined || account.wasCut === true || (entry !== undefined && entry.bytes > account.bytes);
   }
 
   async #leaveForNextStart(segment: number): Promise<void> {
-    const { log, segments, guard } = this.#parts;
+    const { log, segments, guard } = this.#deps;
     await log.segmentLost(segment);
     segments.drop(segment);
     guard.forget(segment);
   }
 
   async #savePosition(): Promise<void> {
-    const { positionFile, ledger, log } = this.#parts;
+    const { positionFile, ledger, log } = this.#deps;
     const { segment = 0, bytes = 0 } = ledger.segments.findLast(({ liveBytes }) => liveBytes > 0) ?? {};
     try {
       await positionFile.save({ sequence: log.position, segment, syncedBytes: bytes });
@@ -348,7 +348,7 @@ export class Compactor {
   }
 
   async #copyNeeded(segment: number, frames: Iterable<Frame>): Promise<void> {
-    const file = await this.#parts.disk.open(segmentPath(segment), 'read');
+    const file = await this.#deps.disk.open(segmentPath(segment), 'read');
     try {
       for (const batch of this.#batches(frames)) {
         throwIfAborted(this.#closing.signal);
@@ -363,11 +363,11 @@ export class Compactor {
   *#batches(frames: Iterable<Frame>): Iterable<readonly Frame[]> {
     let [batch, bytes]: [Frame[], number] = [[], 0];
     for (const frame of frames) {
-      if (!this.#parts.ledger.isNeeded(frame)) continue;
+      if (!this.#deps.ledger.isNeeded(frame)) continue;
       batch.push(frame);
       bytes += frameBytesOf(frame);
       const growth = Math.min(maxBatchGrowth, 1 / this.#slack ** 2);
-      if (batch.length < maxBatchFrames && bytes < this.#parts.limits.batchBytes * growth) continue;
+      if (batch.length < maxBatchFrames && bytes < this.#deps.limits.batchBytes * growth) continue;
       yield batch;
       batch = [];
       bytes = 0;
@@ -388,9 +388,9 @@ export class Compactor {
   async #copy(frame: Frame, { stored, isWhole }: ReadFrame): Promise<void> {
     if (!isWhole) {
       this.#hasCopiedDamage = true;
-      if (this.#parts.ledger.isNeeded(frame)) this.#reportDamage(frame);
+      if (this.#deps.ledger.isNeeded(frame)) this.#reportDamage(frame);
     }
-    await this.#parts.log.move(frame, stored);
+    await this.#deps.log.move(frame, stored);
     // The buffer has lived through a sync, so only a full collection would free it.
     freeIfWhole(stored);
   }
@@ -398,7 +398,7 @@ export class Compactor {
   /** Damage counts only if two reads agree on it, because the copy of a bad read would replace an intact block. */
   async #readVerified(file: DiskFile, frame: Frame): Promise<ReadFrame> {
     if (frame.kind === 'tombstone') return { stored: emptyBytes, isWhole: true };
-    const { disk, identity } = this.#parts;
+    const { disk, identity } = this.#deps;
     const expected = { address: decodeAddress(frame.address), volumeId: identity.volumeId };
     const first = await this.#read(file, frame);
     if (findDamage(first, expected) === undefined) return { stored: first, isWhole: true };
@@ -423,7 +423,7 @@ export class Compactor {
 
   /** The sidecar is deleted first, because a crash in between is then harmless: the next start scans the segment. */
   async #remove(segment: number): Promise<void> {
-    const { disk, guard, segments } = this.#parts;
+    const { disk, guard, segments } = this.#deps;
     await guard.check(disk);
     await disk.remove(sidecarPath(segment));
     await disk.remove(segmentPath(segment));
@@ -433,8 +433,8 @@ export class Compactor {
   }
 
   async #pause(bytes: number): Promise<void> {
-    const ms = (bytes / this.#parts.limits.bytesPerSecond) * 1000 * this.#slack ** 2;
-    if (ms > 0) await this.#parts.clock.sleep(ms, { signal: this.#closing.signal });
+    const ms = (bytes / this.#deps.limits.bytesPerSecond) * 1000 * this.#slack ** 2;
+    if (ms > 0) await this.#deps.clock.sleep(ms, { signal: this.#closing.signal });
   }
 }
 

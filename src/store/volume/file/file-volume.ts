@@ -34,7 +34,7 @@ import type { OpenSegments } from './open-segments.ts';
 import { segmentsPath } from './paths.ts';
 import type { SegmentWatch } from './segment-watch.ts';
 
-export type FileVolumeParts = {
+export type FileVolumeDependencies = {
   /** The disk for reads and checks. The log and the compactor use the same device with their own concurrency limits. */
   readonly disk: LimitedDisk;
   readonly identity: VolumeIdentity;
@@ -52,13 +52,13 @@ export type FileVolumeParts = {
 export class FileVolume implements Volume, PageCache {
   readonly pageCache: PageCache = this;
   readonly identity: VolumeIdentity;
-  readonly #parts: FileVolumeParts;
+  readonly #deps: FileVolumeDependencies;
   readonly #deleteGate = new DeleteGate();
   #closing: Promise<void> | undefined;
 
-  constructor(parts: FileVolumeParts) {
-    this.#parts = parts;
-    this.identity = parts.identity;
+  constructor(deps: FileVolumeDependencies) {
+    this.#deps = deps;
+    this.identity = deps.identity;
   }
 
   get id(): VolumeId {
@@ -66,19 +66,19 @@ export class FileVolume implements Volume, PageCache {
   }
 
   get blocks(): number {
-    return this.#parts.ledger.blocks;
+    return this.#deps.ledger.blocks;
   }
 
   get contents(): VolumeContents {
-    return this.#parts.ledger.contents;
+    return this.#deps.ledger.contents;
   }
 
   compactionFailure(): CopysetError | undefined {
-    return this.#parts.compactor.failure;
+    return this.#deps.compactor.failure;
   }
 
   get position(): number {
-    return this.#parts.log.position;
+    return this.#deps.log.position;
   }
 
   /** Whether the volume has the block, according to the index in memory. */
@@ -87,7 +87,7 @@ export class FileVolume implements Volume, PageCache {
   }
 
   async put(block: SealedBlock, options: PutOptions = {}): Promise<'stored' | 'present'> {
-    const { compactor, log } = this.#parts;
+    const { compactor, log } = this.#deps;
     if (options.isDecoy === true) {
       this.#admit(options);
       await raceAbort(
@@ -108,7 +108,7 @@ export class FileVolume implements Volume, PageCache {
 
   async #put(block: SealedBlock, options: PutOptions): Promise<'stored' | 'present'> {
     this.#admit(options);
-    const { ledger, log, guard } = this.#parts;
+    const { ledger, log, guard } = this.#deps;
     const { address } = block;
     if (guard.retired !== undefined) throw guard.retired;
     this.#deleteGate.recordPut(address);
@@ -156,7 +156,7 @@ export class FileVolume implements Volume, PageCache {
     const position = frame.position + frameHeaderBytes + from;
     const load = async (file: DiskFile) => (await file.load?.(position, to - from, options)) === true;
     try {
-      return await this.#parts.segments.use(frame.segment, load, options);
+      return await this.#deps.segments.use(frame.segment, load, options);
     } catch (error) {
       if (isCopysetError(error, 'disk.not_found', 'disk.io')) return false;
       throw error;
@@ -166,7 +166,7 @@ export class FileVolume implements Volume, PageCache {
   fileRange(address: BlockAddress, { from, to }: StoredRange): OpenFileRange | undefined {
     const frame = this.#closing === undefined ? this.#find(address) : undefined;
     if (frame === undefined || to > frame.storedBytes) return undefined;
-    const open = this.#parts.segments.fileRange(frame.segment, frame.position + frameHeaderBytes + from, to - from);
+    const open = this.#deps.segments.fileRange(frame.segment, frame.position + frameHeaderBytes + from, to - from);
     // A compaction keeps the sequence number, and any damage.
     return open && { ...open, isObsolete: () => this.#find(address)?.sequence !== frame.sequence };
   }
@@ -174,12 +174,12 @@ export class FileVolume implements Volume, PageCache {
   readNow(address: BlockAddress, from: number, into: Uint8Array): boolean {
     const frame = this.#closing === undefined ? this.#find(address) : undefined;
     if (frame === undefined || from + into.byteLength > frame.storedBytes) return false;
-    return this.#parts.segments.readNow(frame.segment, into, frame.position + frameHeaderBytes + from);
+    return this.#deps.segments.readNow(frame.segment, into, frame.position + frameHeaderBytes + from);
   }
 
   async stat(address: BlockAddress, options: StatOptions = {}): Promise<BlockStat | undefined> {
     this.#admit(options);
-    const { guard, disk } = this.#parts;
+    const { guard, disk } = this.#deps;
     if (options.keep === true) await this.#keep(address, options);
     for (let frame = this.#find(address); frame !== undefined; frame = this.#find(address)) {
       if (await this.#confirm(frame, options)) return statOf(frame);
@@ -194,7 +194,7 @@ export class FileVolume implements Volume, PageCache {
     const answers: boolean[] = [];
     for (const address of addresses)
       answers.push(this.has(address) && (await this.stat(address, options)) !== undefined);
-    if (answers.includes(false)) await this.#parts.guard.checkQuickly(this.#parts.disk, options);
+    if (answers.includes(false)) await this.#deps.guard.checkQuickly(this.#deps.disk, options);
     return answers;
   }
 
@@ -202,7 +202,7 @@ export class FileVolume implements Volume, PageCache {
    * Fences later deletes and waits for the writes of the block that are queued, so that the ledger shows their result.
    */
   async #keep(address: BlockAddress, { signal }: CallOptions): Promise<void> {
-    const { log, guard } = this.#parts;
+    const { log, guard } = this.#deps;
     this.#deleteGate.recordPut(address);
     const pending = log.pendingOf(address);
     if (pending !== undefined) await raceAbort(Promise.allSettled([pending.done]), signal);
@@ -217,7 +217,7 @@ export class FileVolume implements Volume, PageCache {
   /** On a retired volume nothing is written: the block is only removed from memory until the next start. */
   async delete(address: BlockAddress, options: DeleteOptions): Promise<boolean> {
     this.#admit(options);
-    const { log, ledger, guard } = this.#parts;
+    const { log, ledger, guard } = this.#deps;
     const pending = log.pendingOf(address);
     if (pending?.kind === 'delete') await raceAbort(pending.done, options.signal);
     const isThere = pending === undefined ? this.#find(address) !== undefined : pending.kind === 'put';
@@ -229,13 +229,13 @@ export class FileVolume implements Volume, PageCache {
 
   async list(query: ListQuery, options: CallOptions = {}): Promise<readonly BlockStat[]> {
     this.#admit(options);
-    await this.#parts.guard.check(this.#parts.disk, options);
-    return await this.#parts.ledger.list(query, options);
+    await this.#deps.guard.check(this.#deps.disk, options);
+    return await this.#deps.ledger.list(query, options);
   }
 
   async usage(options: CallOptions = {}): Promise<VolumeUsage> {
     this.#admit(options);
-    const { guard, disk, ledger, compactor, reserveBytes } = this.#parts;
+    const { guard, disk, ledger, compactor, reserveBytes } = this.#deps;
     await guard.check(disk.urgent, options);
     const { freeBytes, totalBytes, device, disks } = await this.#space(options);
     const reclaimableBytes = compactor.reclaimableBytes(freeBytes);
@@ -254,7 +254,7 @@ export class FileVolume implements Volume, PageCache {
 
   /** Reads the disk's free space. The root directory may have disappeared since it was last checked. */
   async #space(options: CallOptions): Promise<DiskSpace> {
-    const { disk } = this.#parts;
+    const { disk } = this.#deps;
     try {
       return await disk.urgent.space(options);
     } catch (error) {
@@ -264,20 +264,20 @@ export class FileVolume implements Volume, PageCache {
 
   async check(options: CallOptions = {}): Promise<void> {
     this.#admit(options);
-    const { guard, disk, compactor } = this.#parts;
+    const { guard, disk, compactor } = this.#deps;
     // A disk with a long queue of reads is busy, and must not count as offline.
     await guard.check(disk.urgent, options);
     if ((await disk.urgent.stat(segmentsPath, options)) === undefined) throw volumeGone(disk.root);
     if (guard.retired !== undefined) throw guard.retired;
     compactor.retryIfDue();
     compactor.noticeIdleness();
-    this.#parts.watch.startIfDue();
+    this.#deps.watch.startIfDue();
   }
 
   /** Compacts until the garbage is within the limits. */
   async compact(options: CallOptions = {}): Promise<void> {
     this.#admit(options);
-    await this.#parts.compactor.settle(options);
+    await this.#deps.compactor.settle(options);
   }
 
   close(options: CallOptions = {}): Promise<void> {
@@ -286,9 +286,9 @@ export class FileVolume implements Volume, PageCache {
   }
 
   async #close(): Promise<void> {
-    const { compactor, log, segments, lock } = this.#parts;
+    const { compactor, log, segments, lock } = this.#deps;
     await compactor.close();
-    await this.#parts.watch.close();
+    await this.#deps.watch.close();
     await log.close();
     await segments.close();
     await lock.release();
@@ -299,7 +299,7 @@ export class FileVolume implements Volume, PageCache {
    * a unique sequence number. It also changes on any write to the segment file, even by another program.
    */
   #placeOf({ segment, position, sequence }: Frame): BlockPlace | undefined {
-    const change = this.#parts.segments.changeOf(segment);
+    const change = this.#deps.segments.changeOf(segment);
     return change === undefined ? undefined : `${sequence}:${segment}:${position}:${change}`;
   }
 
@@ -309,7 +309,7 @@ export class FileVolume implements Volume, PageCache {
   }
 
   #find(address: BlockAddress): Frame | undefined {
-    return this.#parts.ledger.find(encodeAddress(address));
+    return this.#deps.ledger.find(encodeAddress(address));
   }
 
   /**
@@ -321,7 +321,7 @@ export class FileVolume implements Volume, PageCache {
     range: StoredRange | undefined,
     options: CallOptions,
   ): Promise<Uint8Array | undefined> {
-    const { segments, guard, disk, memory } = this.#parts;
+    const { segments, guard, disk, memory } = this.#deps;
     const read = (file: DiskFile) =>
       range === undefined
         ? this.#readWhole(file, frame, options)
@@ -342,7 +342,7 @@ export class FileVolume implements Volume, PageCache {
    * block, but the next start could not.
    */
   async #readWhole(file: DiskFile, frame: Frame, { signal }: CallOptions): Promise<Uint8Array> {
-    const into = this.#parts.memory.take(frameHeaderBytes + frame.storedBytes);
+    const into = this.#deps.memory.take(frameHeaderBytes + frame.storedBytes);
     const bytes = await readInto(file, into, frame.position, { signal });
     const seed = segmentSeed(this.identity.incarnation, frame.segment);
     const found = decodeFrameHeader(bytes, { ...frame, seed });
@@ -353,7 +353,7 @@ export class FileVolume implements Volume, PageCache {
 
   /** Whether the frame's segment is in place and has its full length. If not, the ledger is corrected. */
   async #confirm({ segment }: Frame, options: CallOptions): Promise<boolean> {
-    const { guard, disk, ledger, watch } = this.#parts;
+    const { guard, disk, ledger, watch } = this.#deps;
     if (await guard.leadsTo(segment, disk, options, ledger.segment(segment)?.bytes)) return true;
     await raceAbort(watch.inspect(segment), options.signal);
     return false;
@@ -361,7 +361,7 @@ export class FileVolume implements Volume, PageCache {
 
   /** Marks the segment of a frame as lost, unless a compaction moved the frame meanwhile. */
   async #lose(frame: Frame, { signal }: CallOptions): Promise<void> {
-    const { ledger, watch } = this.#parts;
+    const { ledger, watch } = this.#deps;
     if (ledger.isNeeded(frame)) await raceAbort(watch.lose(frame.segment), signal);
   }
 }

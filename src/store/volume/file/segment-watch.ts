@@ -11,7 +11,7 @@ import type { VolumeGuard } from './guard.ts';
 import type { OpenSegments } from './open-segments.ts';
 import { segmentPath } from './paths.ts';
 
-type Parts = {
+type Dependencies = {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly ledger: Ledger;
@@ -24,20 +24,20 @@ export const watchPauseMs = 5_000;
 const segmentsPerRound = 256;
 
 export class SegmentWatch {
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   /** The segments that the current pass has not reached yet. */
   #left: number[] = [];
   #dueAtMs: number;
   #running: Promise<void> | undefined;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
-    this.#dueAtMs = parts.clock.monotonicMs() + watchPauseMs;
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
+    this.#dueAtMs = deps.clock.monotonicMs() + watchPauseMs;
   }
 
   /** Call this regularly. A round that fails is not reported, because the volume's own check finds the same error. */
   startIfDue(): void {
-    const nowMs = this.#parts.clock.monotonicMs();
+    const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs < this.#dueAtMs) return;
     this.#dueAtMs = nowMs + watchPauseMs;
     this.#running ??= this.#round()
@@ -49,7 +49,7 @@ export class SegmentWatch {
 
   /** Gives up the blocks of a segment whose path no longer leads to its file. */
   async lose(segment: number): Promise<void> {
-    const { log, segments, guard } = this.#parts;
+    const { log, segments, guard } = this.#deps;
     await log.segmentLost(segment);
     segments.drop(segment);
     guard.forget(segment);
@@ -61,7 +61,7 @@ export class SegmentWatch {
   }
 
   async #round(): Promise<void> {
-    const { ledger, log } = this.#parts;
+    const { ledger, log } = this.#deps;
     if (this.#left.length === 0) this.#left = ledger.segments.map(({ segment }) => segment);
     for (const segment of this.#left.splice(-segmentsPerRound)) await this.inspect(segment);
     await log.recordRecentFrames();
@@ -69,7 +69,7 @@ export class SegmentWatch {
 
   /** Gives up the blocks that the segment's file no longer has. */
   async inspect(segment: number): Promise<void> {
-    const { disk, ledger, guard, log } = this.#parts;
+    const { disk, ledger, guard, log } = this.#deps;
     const { bytes = 0, liveBytes = 0 } = ledger.segment(segment) ?? {};
     if (liveBytes === 0) return;
     const entry = await disk.stat(segmentPath(segment));

@@ -25,7 +25,7 @@ import {
 import type { PositionFile } from './position-file.ts';
 import { type FoundFrames, readFrames, readSealed, type SegmentFile } from './read-frames.ts';
 
-export type StartParts = {
+export type StartDependencies = {
   readonly disk: Disk;
   readonly identity: VolumeIdentity;
   readonly guard: VolumeGuard;
@@ -48,10 +48,10 @@ export type Started = {
 /** A large volume reads several sidecars at once, so that a hard disk can order its seeks. */
 const readers = { max: 4, segmentsEach: 64 };
 
-export async function loadSegments(parts: StartParts): Promise<Started> {
-  const { loader, positionFile } = parts;
+export async function loadSegments(deps: StartDependencies): Promise<Started> {
+  const { loader, positionFile } = deps;
   const { saved } = positionFile;
-  const numbers = await listSegmentFiles(parts);
+  const numbers = await listSegmentFiles(deps);
   const [sealed, last] = [numbers.segment.slice(0, -1), numbers.segment.at(-1)];
   const suspects: Frame[] = [];
   const add = (found: FoundSegment) => {
@@ -59,8 +59,8 @@ export async function loadSegments(parts: StartParts): Promise<Started> {
     return loader.add(found);
   };
   const atOnce = Math.min(readers.max, Math.ceil(sealed.length / readers.segmentsEach));
-  await mapBounded(sealed, atOnce, async (segment) => add(await loadSealed(parts, await findSegment(parts, segment))));
-  const newest = last === undefined ? undefined : await loadLast(parts, last);
+  await mapBounded(sealed, atOnce, async (segment) => add(await loadSealed(deps, await findSegment(deps, segment))));
+  const newest = last === undefined ? undefined : await loadLast(deps, last);
   try {
     if (newest !== undefined) await add(newest);
     const ledger = await loader.finish();
@@ -81,7 +81,7 @@ export async function loadSegments(parts: StartParts): Promise<Started> {
  * Returns the ascending numbers of each kind of file. Deletes spare files, and sidecars without a segment, which a
  * compaction can leave behind.
  */
-async function listSegmentFiles({ disk, guard, loader }: StartParts) {
+async function listSegmentFiles({ disk, guard, loader }: StartDependencies) {
   const numbers: Record<SegmentFileName['kind'], number[]> = { segment: [], sidecar: [] };
   const spares: string[] = [];
   const parsing = visiting(await listNames(disk), (text) => {
@@ -104,14 +104,14 @@ async function listNames(disk: Disk): Promise<string[]> {
   }
 }
 
-async function findSegment({ disk, guard }: StartParts, segment: number): Promise<SegmentFile> {
+async function findSegment({ disk, guard }: StartDependencies, segment: number): Promise<SegmentFile> {
   const entry = await disk.stat(segmentPath(segment));
   if (entry === undefined) throw volumeGone(disk.root);
   guard.expect(segment, entry.identity);
   return { segment, segmentBytes: entry.bytes };
 }
 
-async function loadSealed({ disk, identity, guard }: StartParts, file: SegmentFile): Promise<FoundSegment> {
+async function loadSealed({ disk, identity, guard }: StartDependencies, file: SegmentFile): Promise<FoundSegment> {
   const readOnly = guard.retired !== undefined;
   const { records, sidecarBytes, damaged } = await readSealed(disk, identity, file, { readOnly });
   return { account: { segment: file.segment, bytes: file.segmentBytes, sidecarBytes, sealed: true }, records, damaged };
@@ -119,22 +119,22 @@ async function loadSealed({ disk, identity, guard }: StartParts, file: SegmentFi
 
 /** Loads the newest segment. It is `active` if more frames can be appended to it. */
 async function loadLast(
-  parts: StartParts,
+  deps: StartDependencies,
   segment: number,
 ): Promise<(FoundSegment & Pick<Started, 'active'>) | undefined> {
-  const file = await findSegment(parts, segment);
-  const { saved } = parts.positionFile;
+  const file = await findSegment(deps, segment);
+  const { saved } = deps.positionFile;
   const syncedBytes = saved.segment === segment ? saved.syncedBytes : 0;
-  const frames = await readFrames(parts.disk, parts.identity, { ...file, syncedBytes });
-  if (frames.end === segmentHeaderBytes && parts.guard.retired === undefined) {
+  const frames = await readFrames(deps.disk, deps.identity, { ...file, syncedBytes });
+  if (frames.end === segmentHeaderBytes && deps.guard.retired === undefined) {
     // The segment has no frames, so nothing in it was acknowledged.
-    await parts.disk.remove(segmentPath(segment));
+    await deps.disk.remove(segmentPath(segment));
     return undefined;
   }
-  const active = await reopen(parts, file, frames);
+  const active = await reopen(deps, file, frames);
   const bytes = active?.end ?? file.segmentBytes;
   // The next writes to a file that was truncated can be torn like any others.
-  if (bytes < syncedBytes) await parts.positionFile.save({ syncedBytes: bytes }).catch(throwIfBug);
+  if (bytes < syncedBytes) await deps.positionFile.save({ syncedBytes: bytes }).catch(throwIfBug);
   const account = { segment, bytes, sidecarBytes: frames.sidecarBytes, sealed: active === undefined };
   return { account, records: frames.records.bytes, damaged: frames.damaged, active };
 }
@@ -143,7 +143,7 @@ async function loadLast(
  * Reopens the newest segment for appending. Returns undefined if the volume is retired, or if a sync here retires it.
  */
 async function reopen(
-  { disk, identity, guard, writer }: StartParts,
+  { disk, identity, guard, writer }: StartDependencies,
   { segment, segmentBytes }: SegmentFile,
   { end: framesEnd, records, isListed, sidecarBytes, torn }: FoundFrames,
 ): Promise<ActiveSegment | undefined> {

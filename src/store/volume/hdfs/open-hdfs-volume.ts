@@ -117,8 +117,8 @@ async function openVolume(open: OpenHdfsVolume, options: CallOptions): Promise<P
     const files = new HdfsPackFiles(place, owner.folder);
     const assertThere = (call: CallOptions) => assertVolume({ place, owner, where }, call);
     const assertOwner = () => owner.check();
-    const parts = { files, identity, where, owner, capacity, assertThere, assertOwner, release, maxCalls, clock };
-    return await openPackedVolume({ ...others, ...parts }, options);
+    const deps = { files, identity, where, owner, capacity, assertThere, assertOwner, release, maxCalls, clock };
+    return await openPackedVolume({ ...others, ...deps }, options);
   } catch (error) {
     await owner.release();
     throw error;

@@ -16,17 +16,17 @@ const probeTimeoutMs = 2000;
 /** The minimum time between the starts of two probes. */
 const probeIntervalMs = 3000;
 
-type Parts = { readonly id: VolumeId; readonly reader: DirectReader; readonly clock: Clock; readonly log: Log };
+type Dependencies = { readonly id: VolumeId; readonly reader: DirectReader; readonly clock: Clock; readonly log: Log };
 
 export class DirectReads {
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   readonly #running = new Set<LinkedAbort>();
   readonly #stop = new AbortController();
   #isSuspended = false;
   #probedAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
   /** Whether a direct read is worth trying. If not, this starts a probe from time to time. */
@@ -38,7 +38,7 @@ export class DirectReads {
   /** Returns undefined if the owner must read the bytes. Rejects only when the signal aborts. */
   async read(location: EngineLocation, { signal }: CallOptions): Promise<Uint8Array | undefined> {
     if (this.#isSuspended) return undefined;
-    const { reader, clock } = this.#parts;
+    const { reader, clock } = this.#deps;
     using abort = new LinkedAbort(signal);
     const watch = (): (() => void) =>
       clock.timer(slowReadMs, () => {
@@ -62,18 +62,18 @@ export class DirectReads {
 
   close(): void {
     this.#stop.abort();
-    this.#parts.reader.close();
+    this.#deps.reader.close();
   }
 
   #probeSoon(): void {
-    const nowMs = this.#parts.clock.monotonicMs();
+    const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs - this.#probedAtMs < probeIntervalMs || this.#stop.signal.aborted) return;
     this.#probedAtMs = nowMs;
     void this.#probe();
   }
 
   async #probe(): Promise<void> {
-    const { id, reader, clock, log } = this.#parts;
+    const { id, reader, clock, log } = this.#deps;
     using limit = deadline(clock, probeTimeoutMs, 'reading the identity of the volume', this.#stop);
     try {
       const found = await raceAbort(reader.identify({ signal: limit.signal }), limit.signal);
@@ -88,7 +88,7 @@ export class DirectReads {
   }
 
   #suspend(error: unknown): void {
-    const { id, log, clock } = this.#parts;
+    const { id, log, clock } = this.#deps;
     if (this.#isSuspended) return;
     log.warn('cannot read a volume directly from its storage engine; asking its owner', { volume: id, error });
     this.#isSuspended = true;

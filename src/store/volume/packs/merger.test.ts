@@ -101,9 +101,9 @@ test.each([
       if (code === 'disk.io') throw new CopysetError(code, 'no readable copy');
       return Buffer.alloc(to - from);
     };
-    const parts = inMemory(stored, clock);
+    const deps = inMemory(stored, clock);
     const onDamage = ({ name }: BlockAddress) => damaged.push(name);
-    const volume = await openPackedVolume({ ...parts, files: { ...parts.files, read }, onDamage });
+    const volume = await openPackedVolume({ ...deps, files: { ...deps.files, read }, onDamage });
     for (const block of blocksOf(50)) {
       const put = volume.put(block);
       time.standStillFor(put);
@@ -123,12 +123,12 @@ test.each([
 test('a block that the engine could not read for a while can be read again without a restart', async () => {
   const time = new SimTime();
   const clock = time.clock();
-  const parts = inMemory(new Map(), clock);
+  const deps = inMemory(new Map(), clock);
   let isDown = true;
   const read: PackFiles['read'] = (name, range) =>
-    isDown ? Promise.reject(new CopysetError('disk.io', 'no readable copy')) : parts.files.read(name, range);
+    isDown ? Promise.reject(new CopysetError('disk.io', 'no readable copy')) : deps.files.read(name, range);
   const history = async () => {
-    const volume = await openPackedVolume({ ...parts, files: { ...parts.files, read } });
+    const volume = await openPackedVolume({ ...deps, files: { ...deps.files, read } });
     const block = blockOf(1, 1000);
     const put = volume.put(block);
     time.standStillFor(put);

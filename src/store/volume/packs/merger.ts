@@ -33,7 +33,7 @@ import { findDamage } from '../stored-form.ts';
 import { recordPack } from './pack-writer.ts';
 import type { Packs } from './packs.ts';
 
-export type MergerParts = {
+export type MergerDependencies = {
   readonly packs: Packs;
   readonly ledger: Ledger;
   readonly identity: VolumeIdentity;
@@ -60,7 +60,7 @@ const avoidUnreadableMs = 10 * 60_000;
 const quietMs = 1000;
 
 export class Merger {
-  readonly #parts: MergerParts;
+  readonly #deps: MergerDependencies;
   readonly #reportDamage: (frame: Frame) => void;
   readonly #closing = new AbortController();
   /** The packs that could not be copied, with their live bytes at the time of the failure. */
@@ -72,22 +72,22 @@ export class Merger {
   #isPausing = false;
   #lastCallMs = 0;
 
-  constructor(parts: MergerParts) {
-    this.#parts = parts;
-    this.#reportDamage = reportOnce(parts.onDamage);
+  constructor(deps: MergerDependencies) {
+    this.#deps = deps;
+    this.#reportDamage = reportOnce(deps.onDamage);
   }
 
   /** Why the last merge has failed, as long as there are packs to merge. */
   get failure(): CopysetError | undefined {
     if (this.#failure === undefined) return undefined;
-    const { ledger, capacity } = this.#parts;
+    const { ledger, capacity } = this.#deps;
     const due = choosePacks(ledger.segments, { isQuiet: true, isShort: capacity.isShort });
     return due.length > 0 ? this.#failure : undefined;
   }
 
   /** The garbage that merges can remove. */
   get reclaimableBytes(): number {
-    const { ledger } = this.#parts;
+    const { ledger } = this.#deps;
     if (this.#closing.signal.aborted || this.#isPausing) return 0;
     const stuckBytes = this.#unreadable.keys().reduce((sum, pack) => sum + reclaimableBytesOf(ledger.segment(pack)), 0);
     return ledger.reclaimableBytes - stuckBytes;
@@ -104,13 +104,13 @@ export class Merger {
 
   /** Call this whenever a client reads or writes, so that merges can wait until the volume is idle. */
   recordCall(): void {
-    this.#lastCallMs = this.#parts.clock.monotonicMs();
+    this.#lastCallMs = this.#deps.clock.monotonicMs();
   }
 
   /** Starts merging if there is anything to merge. The merge may first wait until the volume is idle. */
   wake(): void {
     if (this.#running !== undefined || this.#closing.signal.aborted) return;
-    if (this.#parts.ledger.segmentCount <= manyPacks && this.#choose({ isQuiet: true }).length === 0) return;
+    if (this.#deps.ledger.segmentCount <= manyPacks && this.#choose({ isQuiet: true }).length === 0) return;
     this.#running = this.#run().finally(() => {
       this.#running = undefined;
       this.#waiting.release(false);
@@ -123,20 +123,19 @@ export class Merger {
   }
 
   #choose(
-    moment = { isQuiet: this.#parts.clock.monotonicMs() - this.#lastCallMs > quietMs },
+    moment = { isQuiet: this.#deps.clock.monotonicMs() - this.#lastCallMs > quietMs },
   ): readonly SegmentAccount[] {
-    const { ledger } = this.#parts;
+    const { ledger } = this.#deps;
     const readable = ledger.segments.filter(({ segment, liveBytes }) => this.#unreadable.get(segment) !== liveBytes);
-    return choosePacks(readable, { ...moment, isShort: this.#parts.capacity.isShort || !this.#waiting.isEmpty });
+    return choosePacks(readable, { ...moment, isShort: this.#deps.capacity.isShort || !this.#waiting.isEmpty });
   }
 
   async #run(): Promise<void> {
     const { signal } = this.#closing;
-    if (this.#parts.ledger.segmentCount > manyPacks)
-      await this.#parts.clock.sleep(quietMs, { signal }).catch(throwIfBug);
+    if (this.#deps.ledger.segmentCount > manyPacks) await this.#deps.clock.sleep(quietMs, { signal }).catch(throwIfBug);
     while (!signal.aborted && this.#choose({ isQuiet: true }).length > 0) {
       const chosen = this.#choose();
-      const step = chosen.length > 0 ? this.#merge(chosen, { signal }) : this.#parts.clock.sleep(quietMs, { signal });
+      const step = chosen.length > 0 ? this.#merge(chosen, { signal }) : this.#deps.clock.sleep(quietMs, { signal });
       await step.catch((error: unknown) => this.#failed(toCopysetError(error), { signal }));
     }
   }
@@ -145,16 +144,16 @@ export class Merger {
     if (signal.aborted) return;
     if (error.kind === 'bug') this.#closing.abort(error);
     this.#failure = error;
-    this.#parts.onProblem(error);
+    this.#deps.onProblem(error);
     this.#isPausing = this.#unreadable.size === 0;
     this.#waiting.release(false);
     // The sleep rejects only if the volume is closed in the meantime.
-    await this.#parts.clock.sleep(pauseAfterFailureMs, { signal }).catch(() => undefined);
+    await this.#deps.clock.sleep(pauseAfterFailureMs, { signal }).catch(() => undefined);
     this.#isPausing = false;
   }
 
   async #merge(chosen: readonly SegmentAccount[], options: CallOptions): Promise<void> {
-    const { packs, ledger } = this.#parts;
+    const { packs, ledger } = this.#deps;
     const read = (pack: SegmentAccount) => this.#source(pack, options);
     const sources = (await mapBounded(chosen, readsAtOnce, read)).filter((source) => source !== undefined);
     await this.#copy(sources, options);
@@ -169,7 +168,7 @@ export class Merger {
   }
 
   async #source(pack: SegmentAccount, options: CallOptions): Promise<Source | undefined> {
-    const { packs, ledger, packMissing } = this.#parts;
+    const { packs, ledger, packMissing } = this.#deps;
     try {
       const records = await packs.records(pack, options).catch(unlessUnreadable);
       if (records === undefined) return { pack, records: Buffer.alloc(0), needed: await ledger.neededIn(pack.segment) };
@@ -182,7 +181,7 @@ export class Merger {
   }
 
   async #copy(sources: readonly Source[], options: CallOptions): Promise<void> {
-    const { packs, ledger } = this.#parts;
+    const { packs, ledger } = this.#deps;
     const needed = sources.flatMap((source) => source.needed);
     if (needed.length === 0) return;
     const copies = await packs.write(needed, () => this.#read(sources, options), options);
@@ -210,11 +209,11 @@ export class Merger {
       if (this.#unreadable.get(segment) === liveBytes) this.#unreadable.delete(segment);
       this.wake();
     };
-    void this.#parts.clock.sleep(avoidUnreadableMs, { signal: this.#closing.signal }).then(retry, throwIfBug);
+    void this.#deps.clock.sleep(avoidUnreadableMs, { signal: this.#closing.signal }).then(retry, throwIfBug);
   }
 
   async #readBatch(batch: readonly Frame[], options: CallOptions): Promise<(readonly Uint8Array[])[]> {
-    const { packs, identity } = this.#parts;
+    const { packs, identity } = this.#deps;
     const [first, last] = [batch[0] as Frame, batch.at(-1) as Frame];
     const from = first.position;
     const bytes = await packs.read(first.segment, { from, to: last.position + frameBytesOf(last) }, options);

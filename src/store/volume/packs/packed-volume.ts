@@ -68,7 +68,7 @@ export type OpenPackedVolume = {
   readonly onProblem?: ((error: CopysetError) => void) | undefined;
 };
 
-type Parts = OpenPackedVolume & {
+type Dependencies = OpenPackedVolume & {
   readonly ledger: Ledger;
   readonly packs: Packs;
   readonly writer: PackWriter;
@@ -108,7 +108,7 @@ export async function openPackedVolume(open: OpenPackedVolume, options: CallOpti
 export class PackedVolume implements Volume {
   readonly isInEngine = true;
   readonly identity: VolumeIdentity;
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   readonly #lanes = new AddressLanes();
   readonly #deleteGate: DeleteGate;
   readonly #calls: EngineCalls;
@@ -120,14 +120,14 @@ export class PackedVolume implements Volume {
   readonly #unreadable = new BoundedMap<string, number>(maxUnreadable);
   #nextSequence: number;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
-    this.identity = parts.identity;
-    this.#deleteGate = parts.deleteGate ?? new DeleteGate();
-    this.#calls = new EngineCalls(parts);
-    this.#nextSequence = parts.nextSequence;
-    parts.capacity.include(() => parts.ledger.usedBytes);
-    parts.capacity.reclaimWith(parts.merger);
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
+    this.identity = deps.identity;
+    this.#deleteGate = deps.deleteGate ?? new DeleteGate();
+    this.#calls = new EngineCalls(deps);
+    this.#nextSequence = deps.nextSequence;
+    deps.capacity.include(() => deps.ledger.usedBytes);
+    deps.capacity.reclaimWith(deps.merger);
   }
 
   get id(): VolumeId {
@@ -135,20 +135,20 @@ export class PackedVolume implements Volume {
   }
 
   get blocks(): number {
-    return this.#parts.ledger.blocks;
+    return this.#deps.ledger.blocks;
   }
 
   get contents(): VolumeContents {
-    return this.#parts.ledger.contents;
+    return this.#deps.ledger.contents;
   }
 
   compactionFailure(): CopysetError | undefined {
-    return this.#parts.merger.failure;
+    return this.#deps.merger.failure;
   }
 
   /** Changes the maximum size. The new size may be less than the amount that is already stored. */
   setCapacity(bytes: number): void {
-    this.#parts.capacity.setLimit(bytes);
+    this.#deps.capacity.setLimit(bytes);
   }
 
   /** Whether the volume has the block, according to the index in memory. */
@@ -162,7 +162,7 @@ export class PackedVolume implements Volume {
       this.#deleteGate.recordPut(address);
       if (options.replace !== true && (await this.#confirm(address)) !== undefined) return 'present';
       const storedBytes = storedBytesOf(block.payloadBytes);
-      await this.#parts.capacity.write(storedBytes, () =>
+      await this.#deps.capacity.write(storedBytes, () =>
         this.#append({ kind: 'put', address, storedBytes }, toStoredForm(block, this.id)),
       );
       return 'stored';
@@ -177,11 +177,11 @@ export class PackedVolume implements Volume {
 
   locate(address: BlockAddress, range?: StoredRange, options: CallOptions = {}): Promise<EngineLocation | undefined> {
     return this.#calls.run(options, async () => {
-      this.#parts.merger.recordCall();
+      this.#deps.merger.recordCall();
       const record = this.#find(address);
       if (record === undefined || this.#isUnreadable(record)) return undefined;
       const inPack = rangeInPack(record, range);
-      return inPack && { file: this.#parts.packs.pathOf(record.segment), range: inPack };
+      return inPack && { file: this.#deps.packs.pathOf(record.segment), range: inPack };
     });
   }
 
@@ -207,12 +207,12 @@ export class PackedVolume implements Volume {
   }
 
   list(query: ListQuery, options: CallOptions = {}): Promise<readonly BlockStat[]> {
-    return this.#calls.run(options, () => this.#parts.ledger.list(query, options));
+    return this.#calls.run(options, () => this.#deps.ledger.list(query, options));
   }
 
   usage(options: CallOptions = {}): Promise<VolumeUsage> {
     return this.#calls.run(options, async () => {
-      const { ledger, capacity, merger } = this.#parts;
+      const { ledger, capacity, merger } = this.#deps;
       return {
         blocks: ledger.blocks,
         liveBytes: ledger.storedBytes,
@@ -225,12 +225,12 @@ export class PackedVolume implements Volume {
   }
 
   check(options: CallOptions = {}): Promise<void> {
-    return this.#calls.run(options, () => this.#parts.assertThere(options));
+    return this.#calls.run(options, () => this.#deps.assertThere(options));
   }
 
   close(options: CallOptions = {}): Promise<void> {
     return this.#calls.close(options, async () => {
-      const { merger, writer, release } = this.#parts;
+      const { merger, writer, release } = this.#deps;
       await merger.close();
       await writer.settled();
       await release();
@@ -238,12 +238,12 @@ export class PackedVolume implements Volume {
   }
 
   #find(address: BlockAddress): IndexRecord | undefined {
-    return this.#parts.ledger.find(encodeAddress(address));
+    return this.#deps.ledger.find(encodeAddress(address));
   }
 
   #isUnreadable(record: IndexRecord): boolean {
     const untilMs = this.#unreadable.get(placeOf(record));
-    return untilMs !== undefined && this.#parts.clock.monotonicMs() < untilMs;
+    return untilMs !== undefined && this.#deps.clock.monotonicMs() < untilMs;
   }
 
   #keep(address: BlockAddress): Promise<IndexRecord | undefined> {
@@ -259,45 +259,45 @@ export class PackedVolume implements Volume {
    */
   async #confirm(address: BlockAddress): Promise<IndexRecord | undefined> {
     if (this.#find(address) === undefined) return undefined;
-    await this.#parts.assertOwner();
+    await this.#deps.assertOwner();
     return this.#find(address);
   }
 
   async #append(frame: UnnumberedFrame, stored: readonly Uint8Array[]): Promise<void> {
-    const { writer, merger, clock, ledger } = this.#parts;
+    const { writer, merger, clock, ledger } = this.#deps;
     merger.recordCall();
     const times = { sequence: this.#nextSequence++, writtenAtMs: Math.floor(clock.wallMs()) };
     try {
       const write = writer.append({ ...frame, address: encodeAddress(frame.address), ...times }, stored);
       await ledger.contents.during(times.sequence, write);
     } catch (error) {
-      if (isCopysetError(error, 'not_found')) await this.#parts.assertThere({});
+      if (isCopysetError(error, 'not_found')) await this.#deps.assertThere({});
       throw error;
     }
   }
 
   /** Reads a block. If a merge deletes the pack during the read, the read is retried at the block's new location. */
   async #read(address: BlockAddress, range: StoredRange | undefined, options: CallOptions): Promise<Uint8Array> {
-    this.#parts.merger.recordCall();
+    this.#deps.merger.recordCall();
     for (let record = this.#find(address); record !== undefined;) {
       const inPack = rangeInPack(record, range);
       if (inPack === undefined) return emptyBytes.slice();
       if (this.#isUnreadable(record)) throw damaged(address);
       try {
-        return await this.#parts.packs.read(record.segment, inPack, { ...options, memory: this.#parts.memory });
+        return await this.#deps.packs.read(record.segment, inPack, { ...options, memory: this.#deps.memory });
       } catch (error) {
         const now = this.#find(address);
         const hasMoved = now?.segment !== record.segment || now.position !== record.position;
-        if (!hasMoved && isCopysetError(error, 'not_found')) await this.#parts.packMissing(record.segment, options);
+        if (!hasMoved && isCopysetError(error, 'not_found')) await this.#deps.packMissing(record.segment, options);
         else if (!hasMoved) {
           if (!isCopysetError(error, 'disk.io')) throw error;
-          this.#unreadable.set(placeOf(record), this.#parts.clock.monotonicMs() + unreadableForMs);
+          this.#unreadable.set(placeOf(record), this.#deps.clock.monotonicMs() + unreadableForMs);
           throw damaged(address, error);
         }
         record = this.#find(address);
       }
     }
-    throw new CopysetError('block.missing', `block ${address.name} is not on ${this.#parts.where}`);
+    throw new CopysetError('block.missing', `block ${address.name} is not on ${this.#deps.where}`);
   }
 }
 

@@ -37,7 +37,7 @@ export type StoredForms = () => Iterable<readonly Uint8Array[]> | AsyncIterable<
 
 type LoadedPack = LoadedSegment & { readonly damaged: readonly Frame[] };
 
-export type PacksParts = {
+export type PacksDependencies = {
   readonly files: PackFiles;
   readonly identity: VolumeIdentity;
   readonly clock: Clock;
@@ -47,18 +47,18 @@ const readsAtOnce = 32;
 const joinedBytes = 64 * 1024;
 
 export class Packs {
-  readonly #parts: PacksParts;
+  readonly #deps: PacksDependencies;
   readonly #frames = new Map<number, number>();
   #nextSegment = 1;
 
-  constructor(parts: PacksParts) {
-    this.#parts = parts;
+  constructor(deps: PacksDependencies) {
+    this.#deps = deps;
   }
 
   /** Finds the packs and adds them to `loader`. Returns the damaged frames that it has come across. */
   async load(loader: LedgerLoader, options: CallOptions = {}): Promise<Frame[]> {
     const packs: { readonly name: PackName; readonly bytes: number }[] = [];
-    const parsing = visiting(await this.#parts.files.list(options), ({ name: text, bytes }) => {
+    const parsing = visiting(await this.#deps.files.list(options), ({ name: text, bytes }) => {
       const name = parsePackName(text);
       if (name === undefined) return;
       packs.push({ name, bytes });
@@ -82,7 +82,7 @@ export class Packs {
 
   /** Finds the frames of a pack whose index is damaged. A file without any frame is neither used nor deleted. */
   async #scan(segment: number, bytes: number, options: CallOptions): Promise<LoadedPack | undefined> {
-    const { incarnation, volumeId } = this.#parts.identity;
+    const { incarnation, volumeId } = this.#deps.identity;
     const read = async (into: Uint8Array, from: number) => {
       into.set(await this.read(segment, { from, to: from + into.byteLength }, options));
       return into.byteLength;
@@ -96,7 +96,7 @@ export class Packs {
 
   /** Writes a pack and returns its frames when it is durable. */
   async write(entries: readonly NewFrame[], stored: StoredForms, options: CallOptions = {}): Promise<Frame[]> {
-    const { files } = this.#parts;
+    const { files } = this.#deps;
     const segment = this.#nextSegment++;
     const frames = placeFrames(entries, segment);
     const pack = { segment, frames: frames.length };
@@ -115,7 +115,7 @@ export class Packs {
     { from, to }: { readonly from: number; readonly to: number },
     options?: Parameters<PackFiles['read']>[2],
   ): Promise<Uint8Array> {
-    return this.#parts.files.read(this.#nameOf(segment), { from, to }, options);
+    return this.#deps.files.read(this.#nameOf(segment), { from, to }, options);
   }
 
   /** The records of all frames in the pack, or undefined if its index is damaged. */
@@ -125,19 +125,19 @@ export class Packs {
   ): Promise<Buffer | undefined> {
     if (bytes < 0 || sidecarBytes === 0) return undefined;
     const found = await this.read(segment, { from: bytes, to: bytes + sidecarBytes }, options);
-    const sidecar = decodeSidecar(found, segment, this.#parts.identity);
+    const sidecar = decodeSidecar(found, segment, this.#deps.identity);
     return sidecar?.segmentBytes === bytes ? asBuffer(sidecar.records) : undefined;
   }
 
   /** Deletes a pack. A missing pack is not an error. */
   async remove(segment: number, options: CallOptions = {}): Promise<void> {
-    await this.#parts.files.remove(this.#nameOf(segment), options);
+    await this.#deps.files.remove(this.#nameOf(segment), options);
     this.#frames.delete(segment);
   }
 
   /** The path of a pack in the storage engine. */
   pathOf(segment: number): string {
-    return this.#parts.files.pathOf(this.#nameOf(segment));
+    return this.#deps.files.pathOf(this.#nameOf(segment));
   }
 
   #nameOf(segment: number): string {
@@ -145,7 +145,7 @@ export class Packs {
   }
 
   async *#encode(frames: readonly Frame[], stored: StoredForms): AsyncGenerator<Uint8Array> {
-    const { identity, clock } = this.#parts;
+    const { identity, clock } = this.#deps;
     const segment = frames[0]?.segment ?? 0;
     const seed = segmentSeed(identity.incarnation, segment);
     yield encodeSegmentHeader({ ...identity, segment, createdAtMs: Math.floor(clock.wallMs()) });

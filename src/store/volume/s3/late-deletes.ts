@@ -18,17 +18,22 @@ const signatureLifetimeMs = 30 * 60_000;
 /** Once a marker is this old, its DELETE has certainly expired, even allowing for retries and clock skew. */
 const markerLifetimeMs = 60 * 60_000;
 
-type Parts = { readonly place: VolumePlace; readonly owner: Owner; readonly clock: Clock; readonly random: Random };
+type Dependencies = {
+  readonly place: VolumePlace;
+  readonly owner: Owner;
+  readonly clock: Clock;
+  readonly random: Random;
+};
 
 export class LateDeletes {
-  readonly #parts: Parts;
+  readonly #deps: Dependencies;
   /** For each `addressKey`, the monotonic time until which a DELETE may still arrive. The earliest time comes first. */
   readonly #expectedUntilMs = new Map<string, number>();
 
   /** Reads the markers of previous owners and removes the expired markers. Call this after taking the lease. */
-  static async open(parts: Parts, options: CallOptions): Promise<LateDeletes> {
-    const { place, clock } = parts;
-    const deletes = new LateDeletes(parts);
+  static async open(deps: Dependencies, options: CallOptions): Promise<LateDeletes> {
+    const { place, clock } = deps;
+    const deletes = new LateDeletes(deps);
     const { bucket, key: prefix } = pathIn(place, deletesFolder);
     for await (const { objects } of place.client.list(bucket, { prefix }, options)) {
       const old: { key: string }[] = [];
@@ -41,13 +46,13 @@ export class LateDeletes {
     return deletes;
   }
 
-  private constructor(parts: Parts) {
-    this.#parts = parts;
+  private constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
   /** Deletes the block. The marker is removed only if it is certain that no attempt is still in flight. */
   async delete(address: BlockAddress): Promise<void> {
-    const { place, owner, random } = this.#parts;
+    const { place, owner, random } = this.#deps;
     const marker = pathIn(place, `${deletesFolder}${addressKey(address)}-${newId(random)}`);
     await place.client.put(marker, []).catch((error: unknown) => {
       // On a full bucket, continue without the marker. Otherwise the bucket could never be emptied.
@@ -72,7 +77,7 @@ export class LateDeletes {
    */
   assertNone(address: BlockAddress): void {
     for (const [key, untilMs] of this.#expectedUntilMs) {
-      if (untilMs > this.#parts.clock.monotonicMs()) break;
+      if (untilMs > this.#deps.clock.monotonicMs()) break;
       this.#expectedUntilMs.delete(key);
     }
     if (this.#expectedUntilMs.has(addressKey(address))) {
@@ -83,6 +88,6 @@ export class LateDeletes {
   #expect(key: string): void {
     // Deleting first moves the key to the end, which keeps the map sorted by time.
     this.#expectedUntilMs.delete(key);
-    this.#expectedUntilMs.set(key, this.#parts.clock.monotonicMs() + signatureLifetimeMs);
+    this.#expectedUntilMs.set(key, this.#deps.clock.monotonicMs() + signatureLifetimeMs);
   }
 }

@@ -42,7 +42,7 @@ export type ObjectVolumeLimits = {
   readonly maxStoredBytes: number;
 };
 
-export type ObjectVolumeParts = {
+export type ObjectVolumeDependencies = {
   readonly place: VolumePlace;
   readonly identity: VolumeIdentity;
   /** Names the volume in messages. */
@@ -69,7 +69,7 @@ export class ObjectVolume implements Volume {
   readonly isInEngine = true;
   readonly target: TargetCapabilities;
   readonly identity: VolumeIdentity;
-  readonly #parts: ObjectVolumeParts;
+  readonly #deps: ObjectVolumeDependencies;
   readonly #lanes = new AddressLanes();
   readonly #deleteGate: DeleteGate;
   readonly #calls: EngineCalls;
@@ -80,17 +80,17 @@ export class ObjectVolume implements Volume {
   readonly #counting: Promise<void>;
   readonly #stopCounting = new AbortController();
 
-  constructor(parts: ObjectVolumeParts) {
-    this.#parts = parts;
-    this.target = parts.target;
-    this.identity = parts.identity;
-    this.#deleteGate = parts.deleteGate;
-    this.#calls = new EngineCalls({ ...parts, maxCalls: parts.limits.maxCalls });
-    this.#blocks = parts.count.blocks;
-    this.#liveBytes = parts.count.liveBytes;
-    this.#isCounted = parts.count.done;
+  constructor(deps: ObjectVolumeDependencies) {
+    this.#deps = deps;
+    this.target = deps.target;
+    this.identity = deps.identity;
+    this.#deleteGate = deps.deleteGate;
+    this.#calls = new EngineCalls({ ...deps, maxCalls: deps.limits.maxCalls });
+    this.#blocks = deps.count.blocks;
+    this.#liveBytes = deps.count.liveBytes;
+    this.#isCounted = deps.count.done;
     this.#counting = this.#countOthers();
-    parts.capacity.include(() => this.#liveBytes);
+    deps.capacity.include(() => this.#liveBytes);
   }
 
   get id(): VolumeId {
@@ -103,19 +103,19 @@ export class ObjectVolume implements Volume {
 
   /** Changes the maximum size. The new size may be less than the amount that is already stored. */
   setCapacity(bytes: number): void {
-    this.#parts.capacity.setLimit(bytes);
+    this.#deps.capacity.setLimit(bytes);
   }
 
   put(block: SealedBlock, options: PutOptions = {}): Promise<'stored' | 'present'> {
     const { address } = block;
     const put = async () => {
       this.#deleteGate.recordPut(address);
-      this.#parts.lateDeletes.assertNone(address);
-      const mayExist = !this.#isCounted || this.#parts.known.mayHave(address);
+      this.#deps.lateDeletes.assertNone(address);
+      const mayExist = !this.#isCounted || this.#deps.known.mayHave(address);
       const before = mayExist ? await this.#sizeOf(address) : undefined;
       const isPresent = before !== undefined && options.replace !== true;
       if (!isPresent) await this.#write(block, before);
-      await this.#parts.owner.ensureFresh(); // The delete gate of a later owner has not seen this put.
+      await this.#deps.owner.ensureFresh(); // The delete gate of a later owner has not seen this put.
       return isPresent ? 'present' : 'stored';
     };
     return this.#calls.run(options, () => this.#lanes.run(addressKey(address), put), block.payload);
@@ -132,7 +132,7 @@ export class ObjectVolume implements Volume {
 
   locate(address: BlockAddress, range?: StoredRange, options: CallOptions = {}): Promise<EngineLocation | undefined> {
     return this.#calls.run(options, async () => {
-      const isAbsent = this.#isCounted && !this.#parts.known.mayHave(address);
+      const isAbsent = this.#isCounted && !this.#deps.known.mayHave(address);
       const isEmpty = range !== undefined && range.from >= range.to;
       return isAbsent || isEmpty ? undefined : { file: this.#pathOf(address).key, range };
     });
@@ -143,11 +143,11 @@ export class ObjectVolume implements Volume {
     return this.#calls.run(options, () =>
       this.#lanes.run(addressKey(address), async () => {
         this.#deleteGate.recordPut(address);
-        this.#parts.lateDeletes.assertNone(address);
+        this.#deps.lateDeletes.assertNone(address);
         // Some endpoints still list an object shortly after its deletion, so this asks for the object itself, too.
         const stat = await this.#stat(address, options);
         const exists = stat !== undefined && (await this.#sizeOf(address, options)) !== undefined;
-        await this.#parts.owner.ensureFresh();
+        await this.#deps.owner.ensureFresh();
         return exists ? stat : undefined;
       }),
     );
@@ -166,8 +166,8 @@ export class ObjectVolume implements Volume {
           await this.#assertThere({});
           return false;
         }
-        this.#parts.owner.assertFresh();
-        await this.#runChange(address, before, () => this.#parts.lateDeletes.delete(address));
+        this.#deps.owner.assertFresh();
+        await this.#runChange(address, before, () => this.#deps.lateDeletes.delete(address));
         this.#updateCounts(before, undefined);
         return true;
       }),
@@ -179,7 +179,7 @@ export class ObjectVolume implements Volume {
       if (query.limit <= 0) return [];
       const folder = query.partition === undefined ? blocksFolder : partitionFolder(query.partition);
       const after = query.after && this.#pathOf(query.after).key;
-      const prefix = pathIn(this.#parts.place, folder).key;
+      const prefix = pathIn(this.#deps.place, folder).key;
       // Garage lists nothing if the start lies before the prefix.
       const start = after !== undefined && after > prefix ? { after } : {};
       const asked = { prefix, pageKeys: Math.min(query.limit, pageKeys), ...start };
@@ -194,7 +194,7 @@ export class ObjectVolume implements Volume {
       blocks: this.#blocks,
       liveBytes: this.#liveBytes,
       usedBytes: this.#liveBytes,
-      freeBytes: await this.#parts.capacity.measure(),
+      freeBytes: await this.#deps.capacity.measure(),
     }));
   }
 
@@ -202,7 +202,7 @@ export class ObjectVolume implements Volume {
   check(options: CallOptions = {}): Promise<void> {
     return this.#calls.run(options, async () => {
       await this.#assertThere(options);
-      await this.#parts.owner.ensureFresh().catch((error: CopysetError) => {
+      await this.#deps.owner.ensureFresh().catch((error: CopysetError) => {
         // A full endpoint is reported as full. It must not count as offline, or the volume would be given up.
         if (!isCopysetError(error.cause, 'disk.full')) throw error;
       });
@@ -213,8 +213,8 @@ export class ObjectVolume implements Volume {
     return this.#calls.close(options, async () => {
       this.#stopCounting.abort();
       await this.#counting;
-      await this.#parts.owner.release();
-      this.#parts.place.client.close();
+      await this.#deps.owner.release();
+      this.#deps.place.client.close();
     });
   }
 
@@ -223,7 +223,7 @@ export class ObjectVolume implements Volume {
    * node can take over at once. The count may miss some blocks that change while it runs.
    */
   async #countOthers(): Promise<void> {
-    const { clock, countAll } = this.#parts;
+    const { clock, countAll } = this.#deps;
     const { signal } = this.#stopCounting;
     while (!this.#isCounted && !signal.aborted) {
       try {
@@ -247,7 +247,7 @@ export class ObjectVolume implements Volume {
   }
 
   #pathOf(address: BlockAddress) {
-    return pathIn(this.#parts.place, blockObject(address));
+    return pathIn(this.#deps.place, blockObject(address));
   }
 
   /**
@@ -256,7 +256,7 @@ export class ObjectVolume implements Volume {
    */
   async #sizeOf(address: BlockAddress, options: CallOptions = {}): Promise<number | undefined> {
     try {
-      return (await this.#parts.place.client.head(this.#pathOf(address), options)).bytes;
+      return (await this.#deps.place.client.head(this.#pathOf(address), options)).bytes;
     } catch (error) {
       if (isCopysetError(error, 'not_found')) return undefined;
       throw error;
@@ -264,7 +264,7 @@ export class ObjectVolume implements Volume {
   }
 
   async #write(block: SealedBlock, before: number | undefined): Promise<void> {
-    const { place, known, capacity } = this.#parts;
+    const { place, known, capacity } = this.#deps;
     const storedBytes = storedBytesOf(block.payloadBytes);
     await capacity.write(storedBytes - (before ?? 0), () => {
       known.add(block.address);
@@ -293,7 +293,7 @@ export class ObjectVolume implements Volume {
   }
 
   async #read(address: BlockAddress, range: S3Range | undefined, options: CallOptions): Promise<Uint8Array> {
-    const { place, limits, memory } = this.#parts;
+    const { place, limits, memory } = this.#deps;
     const asked = { ...options, memory, maxBytes: limits.maxStoredBytes, ...(range !== undefined && { range }) };
     try {
       return await place.client.getBytes(this.#pathOf(address), asked);
@@ -310,12 +310,12 @@ export class ObjectVolume implements Volume {
   }
 
   #assertThere(options: CallOptions): Promise<void> {
-    return assertVolume(this.#parts, options);
+    return assertVolume(this.#deps, options);
   }
 
   /** Lists up to `limit` blocks. */
   async #page(query: S3ListQuery, limit: number, options: CallOptions): Promise<BlockStat[]> {
-    const { place } = this.#parts;
+    const { place } = this.#deps;
     const found: BlockStat[] = [];
     for await (const { objects } of place.client.list(place.bucket, query, options)) {
       found.push(...objects.map((object) => statOf(place, object)).filter((stat) => stat !== undefined));
@@ -327,7 +327,7 @@ export class ObjectVolume implements Volume {
 
 /** Throws `volume.gone` if the identity is missing. */
 export async function assertVolume(
-  { place, identity, where }: Pick<ObjectVolumeParts, 'place' | 'identity' | 'where'>,
+  { place, identity, where }: Pick<ObjectVolumeDependencies, 'place' | 'identity' | 'where'>,
   options: CallOptions,
 ): Promise<void> {
   const found = await readSmall(place.client, pathIn(place, identityName), options);

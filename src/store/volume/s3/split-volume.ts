@@ -26,7 +26,7 @@ import type {
 import type { ObjectVolume } from './object-volume.ts';
 import type { TargetCapabilities } from './probe.ts';
 
-export type SplitVolumeParts = {
+export type SplitVolumeDependencies = {
   readonly packs: PackedVolume;
   readonly objects: ObjectVolume;
   /** Blocks whose stored size is below this limit go into packs. */
@@ -39,7 +39,7 @@ export class SplitVolume implements Volume {
   readonly #objects: ObjectVolume;
   readonly #packedBelowBytes: number;
 
-  constructor({ packs, objects, packedBelowBytes }: SplitVolumeParts) {
+  constructor({ packs, objects, packedBelowBytes }: SplitVolumeDependencies) {
     this.#packs = packs;
     this.#objects = objects;
     this.#packedBelowBytes = packedBelowBytes;

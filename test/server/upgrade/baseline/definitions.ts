@@ -17,13 +17,17 @@ export type Definition = records.RecordCodec<Record<string, unknown>> & {
   readonly name: string;
   readonly fields: readonly Field[];
 };
-type Parts = { readonly words?: readonly string[]; readonly item?: FieldCodec<unknown>; readonly record?: Definition };
+type CodecShape = {
+  readonly words?: readonly string[];
+  readonly item?: FieldCodec<unknown>;
+  readonly record?: Definition;
+};
 
 /** This map holds the parts of each composed codec. */
-export const partsOf = new WeakMap<object, Parts | undefined>();
+export const partsOf = new WeakMap<object, CodecShape | undefined>();
 const definitions: Definition[] = [];
 
-function noted<Codec extends object>(codec: Codec, parts: Parts | undefined): Codec {
+function noted<Codec extends object>(codec: Codec, parts: CodecShape | undefined): Codec {
   partsOf.set(codec, parts);
   return codec;
 }

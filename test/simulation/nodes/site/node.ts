@@ -27,7 +27,7 @@ import { Notices } from '../../../../src/store/startup/notices.ts';
 import { assembleStorage, type Storage } from '../../../../src/store/startup/storage.ts';
 import type { Process } from '../process.ts';
 import type { World } from '../world.ts';
-import { type Production, ServerParts } from './server-parts.ts';
+import { type Production, ServerJobs } from './server-parts.ts';
 
 export const blockBytes = 256;
 export const writeQuorum = 2;
@@ -68,7 +68,7 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
   const memory = new BlockMemory({ budgetBytes: 0, poisons: true });
   const metrics = new MetricRegistry();
   const root = stack.use(new JobRunner({ clock: process, log }));
-  const server = production && new ServerParts({ stack, process, random, log, metrics, runner: root });
+  const server = production && new ServerJobs({ stack, process, random, log, metrics, runner: root });
   const own = { ...disks, ...(server && { meter: server.meter }), path: disks.home.root, clock, random, log, memory };
   const options = { ...nodeOptions(process.host, own), rack, runner: root, ...production };
   const opened = await openNode(stack, options, {}, environment);
@@ -99,9 +99,9 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
     facts: { isCoordinator: () => duties.isCoordinator(), isCatalogOld: () => storage.history?.isOld === true },
   });
   const jobs = new Jobs(process);
-  const parts = { storage, jobs, catalog, directory, notices, log, duties, metrics, ...schedule, ...production };
+  const deps = { storage, jobs, catalog, directory, notices, log, duties, metrics, ...schedule, ...production };
   const background = await startBackgroundJobs({
-    ...parts,
+    ...deps,
     runner,
     minSlices: world.slices,
     places: placesOf(own.initialVolumes),

@@ -75,7 +75,7 @@ type Started = Opened &
 
 const warnAfterMs = repairOptions.warnAfterMs.default;
 
-export class ServerParts {
+export class ServerJobs {
   /** The node's addresses for load balancers. They have a realistic length, because every heartbeat repeats them. */
   readonly backend = { endpoint: 'http://192.0.2.100:9000', metrics: 'http://192.0.2.100:9101', weight: 100 };
   readonly history: CatalogHistory;
@@ -104,16 +104,16 @@ export class ServerParts {
 
   async startJobs(started: Started): Promise<void> {
     const { stack, process: clock, metrics } = this.#base;
-    const parts = { ...this.#base, ...started };
+    const deps = { ...this.#base, ...started };
     const { node } = started.duties;
     storeMetrics(metrics, started.storage, node);
     const jobs = [
-      startEarlyWarnings({ ...parts, warnAfterMs, autoDrain: 'on', diskErrors: this.#diskErrors }),
-      watchVolumes({ ...parts, node, volumeMonitor: started.background.volumeMonitor, clock }),
-      startLifecycle(parts),
+      startEarlyWarnings({ ...deps, warnAfterMs, autoDrain: 'on', diskErrors: this.#diskErrors }),
+      watchVolumes({ ...deps, node, volumeMonitor: started.background.volumeMonitor, clock }),
+      startLifecycle(deps),
     ];
     for (const job of jobs) stack.defer(() => job.stop());
-    startCheckpoints(parts);
+    startCheckpoints(deps);
     await this.#startFeatures(started);
   }
 

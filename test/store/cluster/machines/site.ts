@@ -100,11 +100,11 @@ export class Site {
   readonly engine: AnyMachine | undefined;
   readonly #volumes: number;
 
-  private constructor(parts: Pick<Site, 'network' | 'database' | 'nodes' | 'engine'>, volumes: number) {
-    this.network = parts.network;
-    this.database = parts.database;
-    this.nodes = parts.nodes;
-    this.engine = parts.engine;
+  private constructor(deps: Pick<Site, 'network' | 'database' | 'nodes' | 'engine'>, volumes: number) {
+    this.network = deps.network;
+    this.database = deps.database;
+    this.nodes = deps.nodes;
+    this.engine = deps.engine;
     this.#volumes = volumes;
   }
 

@@ -176,7 +176,7 @@ const probeBytes = 16 * 1024;
 
 type FileTransfer = { readonly span: FileSpan; readonly awaitWrite: AwaitWrite; readonly isCorked: boolean };
 
-type FileSenderParts = {
+type FileSenderDependencies = {
   readonly libc: Libc;
   readonly socket: Socket;
   readonly handle: SocketHandle;
@@ -189,10 +189,10 @@ type FileSenderParts = {
  * space again.
  */
 export class FileSender {
-  readonly #parts: FileSenderParts;
+  readonly #deps: FileSenderDependencies;
 
-  constructor(parts: FileSenderParts) {
-    this.#parts = parts;
+  constructor(deps: FileSenderDependencies) {
+    this.#deps = deps;
   }
 
   /**
@@ -202,7 +202,7 @@ export class FileSender {
    */
   send(head: string, span: FileSpan, awaitWrite: AwaitWrite): Awaitable<number> {
     const transfer = { span, awaitWrite, isCorked: span.bytes >= corkBytes };
-    if (this.#parts.socket.writableLength > 0) return this.#sendBehind(head, transfer);
+    if (this.#deps.socket.writableLength > 0) return this.#sendBehind(head, transfer);
     const rest = this.#begin(head, transfer);
     if (rest.byteLength > 0) return this.#sendAll(rest, transfer, 0);
     const done = this.#sendOnce(span);
@@ -218,7 +218,7 @@ export class FileSender {
 
   /** Corks the socket if necessary and sends the head. Returns the part of the head that the kernel did not accept. */
   #begin(head: string, { isCorked }: FileTransfer): Uint8Array {
-    const { libc } = this.#parts;
+    const { libc } = this.#deps;
     if (isCorked) libc.cork(this.#descriptor(), true);
     if (head === '') return nothing;
     const bytes = Buffer.from(head, 'latin1');
@@ -228,12 +228,12 @@ export class FileSender {
   }
 
   #end({ isCorked }: FileTransfer): void {
-    if (isCorked) this.#parts.libc.cork(this.#descriptor(), false);
+    if (isCorked) this.#deps.libc.cork(this.#descriptor(), false);
   }
 
   #sendOnce(span: FileSpan): number {
     const first = span.bytes <= callBytes ? span : { ...span, bytes: callBytes };
-    return this.#parts.libc.isResident(first) ? (this.#sendfile(first) ?? 0) : 0;
+    return this.#deps.libc.isResident(first) ? (this.#sendfile(first) ?? 0) : 0;
   }
 
   /** Sends the rest of the head and of the file range. `before` is the number of file bytes that were already sent. */
@@ -244,7 +244,7 @@ export class FileSender {
     let sinceWait = before;
     while (done < span.bytes) {
       const rest = { ...span, position: span.position + done, bytes: Math.min(span.bytes - done, callBytes) };
-      if (!this.#parts.libc.isResident(rest)) break;
+      if (!this.#deps.libc.isResident(rest)) break;
       const sent = this.#sendfile(rest);
       done += sent ?? (await this.#sendSome(rest, (pending, bytes) => awaitWrite(pending, sinceWait + bytes)));
       sinceWait = sent === undefined ? 0 : sinceWait + sent;
@@ -256,7 +256,7 @@ export class FileSender {
 
   /** Calls `sendfile` once. Returns the number of bytes sent, or undefined if the socket is full. */
   #sendfile(rest: FileSpan): number | undefined {
-    const { libc } = this.#parts;
+    const { libc } = this.#deps;
     const sent = libc.sendfile(this.#descriptor(), rest);
     if (sent > 0) return sent;
     if (sent === linuxErrors.again) return undefined;
@@ -275,7 +275,7 @@ export class FileSender {
 
   /** Writes `bytes` and waits until the socket's write queue is empty. */
   async #writeAndDrain(bytes: Uint8Array, awaitWrite: AwaitWrite): Promise<void> {
-    const { writer, socket } = this.#parts;
+    const { writer, socket } = this.#deps;
     if (bytes.byteLength === 0 && socket.writableLength === 0) return;
     const pending = writer.write('', bytes);
     if (pending !== undefined) await awaitWrite(pending, bytes.byteLength);
@@ -283,7 +283,7 @@ export class FileSender {
 
   /** Yields to the event loop. Also restarts the idle timeout, because the socket does not notice `sendfile` calls. */
   async #yield(): Promise<0> {
-    const { socket } = this.#parts;
+    const { socket } = this.#deps;
     socket.setTimeout(socket.timeout ?? 0);
     await nextTurn();
     return 0;
@@ -291,7 +291,7 @@ export class FileSender {
 
   /** Returns the socket's file descriptor. Throws if the socket is closed, because the number may have been reused. */
   #descriptor(): number {
-    const { socket, handle } = this.#parts;
+    const { socket, handle } = this.#deps;
     if (socket.destroyed) throw new CopysetError('request.aborted', 'the client disconnected');
     return handle.fd;
   }

@@ -20,7 +20,7 @@ import { listBuckets } from '../../../../store/catalog/buckets.ts';
 import { withoutPlaceholders } from '../../../../store/catalog/placeholders.ts';
 import { isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';
 import { planFailback, planFailover, type Situation } from './plan.ts';
-import { type FailoverParts, perform } from './steps.ts';
+import { type FailoverDependencies, perform } from './steps.ts';
 
 /** Few steps run at once, because all moves share the network, and each pauses its bucket's writes until it ends. */
 const maxParallel = 16;
@@ -35,28 +35,28 @@ const stages: readonly ((step: FailoverStep) => boolean)[] = [
   ({ what }) => what === 'target' || what === 'edge',
 ];
 
-export function failoverService(parts: FailoverParts): FailoverService {
+export function failoverService(deps: FailoverDependencies): FailoverService {
   return {
     async *failOver({ from, ...mode }, options = {}) {
-      const situation = await readSituation(parts, options);
+      const situation = await readSituation(deps, options);
       const drafted = planFailover(situation, checkSource(from, situation));
-      const steps = await mapBounded(drafted, maxParallel, (step) => preview(parts, step, situation, options));
-      yield* carryOut(parts, steps, mode, options);
+      const steps = await mapBounded(drafted, maxParallel, (step) => preview(deps, step, situation, options));
+      yield* carryOut(deps, steps, mode, options);
     },
     async *failBack(mode, options = {}) {
-      const situation = await readSituation(parts, options);
+      const situation = await readSituation(deps, options);
       const drafted = planFailback(situation, { stay: mode.stay === true });
       if (drafted.length === 0) requireAllSites(situation);
-      const clashes = await findClashes(parts, situation, options);
+      const clashes = await findClashes(deps, situation, options);
       // Such a bucket still gets a working home, but it can neither move here nor count as settled.
       const isPossible = ({ what, name, kind }: FailoverStep) =>
         what !== 'bucket' || kind === 'forced' || !clashes.some((clash) => clash.name === name);
       const steps = await mapBounded(drafted.filter(isPossible), maxParallel, async (step) =>
         step.kind === 'forced'
-          ? await preview(parts, step, situation, options)
-          : await previewReturn(parts, step, options),
+          ? await preview(deps, step, situation, options)
+          : await previewReturn(deps, step, options),
       );
-      yield* carryOut(parts, [...steps, ...clashes, ...unconfirmedHomes(situation)], mode, options);
+      yield* carryOut(deps, [...steps, ...clashes, ...unconfirmedHomes(situation)], mode, options);
     },
   };
 }
@@ -65,16 +65,16 @@ export function failoverService(parts: FailoverParts): FailoverService {
  * Forces the edges and targets away from the site, unless the site answers after all. An edge or a target stays
  * while one of its buckets has not failed over, because this site's copy may lack acknowledged writes.
  */
-export async function* failOverUnattended(parts: FailoverParts, from: string, options: CallOptions) {
-  const found = await readSituation(parts, options);
+export async function* failOverUnattended(deps: FailoverDependencies, from: string, options: CallOptions) {
+  const found = await readSituation(deps, options);
   if (found.answering.has(from)) return;
   const hasStayed = (bucket: string) =>
     found.buckets.some(({ name, roles }) => name === bucket && roles.home === from && roles.writers === undefined);
   const attachments = found.attachments.filter(({ buckets }) => !buckets.some(hasStayed));
   const situation = { ...found, attachments, buckets: [], interrupted: [] };
   const drafted = planFailover(situation, from).filter(({ what }) => what === 'target' || what === 'edge');
-  const steps = await mapBounded(drafted, maxParallel, (step) => preview(parts, step, situation, options));
-  yield* carryOut(parts, steps, { force: true }, options);
+  const steps = await mapBounded(drafted, maxParallel, (step) => preview(deps, step, situation, options));
+  yield* carryOut(deps, steps, { force: true }, options);
 }
 
 /** A site that reaches no other one does not know of its failover, so an empty plan would be a false all-clear. */
@@ -91,7 +91,11 @@ function unconfirmedHomes({ group: { self }, buckets, answering }: Situation): F
 }
 
 /** Returns a failed step for each bucket of which this site cannot get its copy, because another one has the name. */
-async function findClashes({ kv }: FailoverParts, { group: { self }, buckets }: Situation, options: CallOptions) {
+async function findClashes(
+  { kv }: FailoverDependencies,
+  { group: { self }, buckets }: Situation,
+  options: CallOptions,
+) {
   const separate = (await withoutPlaceholders(kv, await listBuckets(kv, options), options)).filter(
     (each) => each.sites?.dropped === undefined && !isReplicated(each),
   );
@@ -112,7 +116,7 @@ function mayHaveTakenOver(silent: readonly string[]): CopysetError {
   return new CopysetError('site.unreachable', `${problem}. Keep clients away from this site, and try again`);
 }
 
-async function readSituation({ group, replication, attachments }: FailoverParts, options: CallOptions) {
+async function readSituation({ group, replication, attachments }: FailoverDependencies, options: CallOptions) {
   await group.requireMember(options);
   const [survey] = await Promise.all([replication.survey(options), group.probe(options)]);
   const own = await replication.status(options);
@@ -148,21 +152,25 @@ function checkSource(from: string, { group, buckets, attachments }: Situation): 
 }
 
 /** Previews a step. If this site cannot take a target or an edge, the step goes to the first other site that can. */
-async function preview(parts: FailoverParts, step: FailoverStep, { answering }: Situation, options: CallOptions) {
+async function preview(deps: FailoverDependencies, step: FailoverStep, { answering }: Situation, options: CallOptions) {
   if (step.result === 'skipped') return step;
-  const first = await perform(parts, { step, action: 'preview' }, options);
+  const first = await perform(deps, { step, action: 'preview' }, options);
   if (first.result !== 'skipped') return first;
   for (const to of [...answering].filter((site) => site !== step.to && site !== step.from).sort()) {
-    const elsewhere = await perform(parts, { step: { ...step, to }, action: 'preview' }, options);
+    const elsewhere = await perform(deps, { step: { ...step, to }, action: 'preview' }, options);
     if (elsewhere.result === 'previewed') return elsewhere;
   }
   return first;
 }
 
 /** Previews the planned return of a bucket. That may be possible only after earlier steps, so a failure is ignored. */
-async function previewReturn(parts: FailoverParts, step: FailoverStep, options: CallOptions): Promise<FailoverStep> {
+async function previewReturn(
+  deps: FailoverDependencies,
+  step: FailoverStep,
+  options: CallOptions,
+): Promise<FailoverStep> {
   if (step.what !== 'bucket' || step.kind !== 'planned') return step;
-  const previewed = await perform(parts, { step, action: 'preview' }, options);
+  const previewed = await perform(deps, { step, action: 'preview' }, options);
   return previewed.takeOver?.kind === 'planned' ? previewed : step;
 }
 
@@ -170,7 +178,7 @@ type Mode = { readonly force?: boolean; readonly dryRun?: boolean; readonly stay
 
 /** Reports the plan, and then each step that has ended. */
 async function* carryOut(
-  parts: FailoverParts,
+  deps: FailoverDependencies,
   steps: readonly FailoverStep[],
   { force = false, dryRun = false, stay = false }: Mode,
   options: CallOptions,
@@ -183,7 +191,7 @@ async function* carryOut(
   const slots = new Semaphore('steps of a failover', maxParallel, Number.POSITIVE_INFINITY);
   const run = (step: FailoverStep) => {
     const action = stay && step.kind === 'none' ? 'stay' : 'run';
-    return slots.use(1, () => perform(parts, { step, action, force }, options), options);
+    return slots.use(1, () => perform(deps, { step, action, force }, options), options);
   };
   for (const stage of stages) {
     const running = open.filter(stage).map(run);

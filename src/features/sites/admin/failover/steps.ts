@@ -23,7 +23,7 @@ import { question } from '../../protocol/messages.ts';
 import type { Replication } from '../../replication.ts';
 import { answeringLong, askSiteLong } from '../../roles/long-calls.ts';
 
-export type FailoverParts = {
+export type FailoverDependencies = {
   readonly kv: Kv;
   readonly clock: Clock;
   readonly peers: Peers;
@@ -47,11 +47,11 @@ const maxReplicaWaitMs = 10_000;
 const pollMs = 100;
 
 /** Resolves with the step and its result. Only a bug or the caller's signal makes it reject. */
-export async function perform(parts: FailoverParts, task: Task, options: CallOptions): Promise<FailoverStep> {
+export async function perform(deps: FailoverDependencies, task: Task, options: CallOptions): Promise<FailoverStep> {
   const { step } = task;
   try {
-    if (step.to === (await parts.group.view(options))?.self.name) return await performHere(parts, task, options);
-    const to = { peers: parts.peers, site: step.to };
+    if (step.to === (await deps.group.view(options))?.self.name) return await performHere(deps, task, options);
+    const to = { peers: deps.peers, site: step.to };
     return JSON.parse((await askSiteLong(to, runTask, { task: JSON.stringify(task) }, options)).step);
   } catch (error) {
     throwIfBug(error);
@@ -61,58 +61,58 @@ export async function perform(parts: FailoverParts, task: Task, options: CallOpt
   }
 }
 
-export function serveSteps(parts: FailoverParts): PeerMethod {
-  return answeringLong(parts.clock, runTask, async ({ task }, _peer, { signal }) => ({
-    step: JSON.stringify(await performHere(parts, JSON.parse(task), { signal })),
+export function serveSteps(deps: FailoverDependencies): PeerMethod {
+  return answeringLong(deps.clock, runTask, async ({ task }, _peer, { signal }) => ({
+    step: JSON.stringify(await performHere(deps, JSON.parse(task), { signal })),
   }));
 }
 
-async function performHere(parts: FailoverParts, task: Task, options: CallOptions): Promise<FailoverStep> {
+async function performHere(deps: FailoverDependencies, task: Task, options: CallOptions): Promise<FailoverStep> {
   const { step, action } = task;
-  if (action === 'preview') return await preview(parts, step, options);
-  const details = await (action === 'run' ? run(parts, task, options) : stay(parts, step, options));
+  if (action === 'preview') return await preview(deps, step, options);
+  const details = await (action === 'run' ? run(deps, task, options) : stay(deps, step, options));
   return { ...step, ...details, result: 'done' };
 }
 
-async function preview(parts: FailoverParts, step: FailoverStep, options: CallOptions): Promise<FailoverStep> {
+async function preview(deps: FailoverDependencies, step: FailoverStep, options: CallOptions): Promise<FailoverStep> {
   if (step.what === 'bucket') {
-    const takeOver = await parts.replication.previewTakeOver(step.name, options);
+    const takeOver = await deps.replication.previewTakeOver(step.name, options);
     return { ...step, kind: takeOver.kind, takeOver };
   }
-  if (step.what === 'group') return { ...step, kind: (await parts.group.takeOver({ dryRun: true }, options)).kind };
+  if (step.what === 'group') return { ...step, kind: (await deps.group.takeOver({ dryRun: true }, options)).kind };
   if (step.what !== 'target' && step.what !== 'edge') return step;
-  const reason = await parts.attachments.whyNot(await findAttachment(parts, step, options), options);
+  const reason = await deps.attachments.whyNot(await findAttachment(deps, step, options), options);
   return reason === undefined ? step : { ...step, result: 'skipped', reason: `${reason}.` };
 }
 
 /** Carries out a step. It uses force only if the plan has shown it as forced, even if a site has gone down since. */
-async function run(parts: FailoverParts, task: Task, options: CallOptions): Promise<Partial<FailoverStep>> {
+async function run(deps: FailoverDependencies, task: Task, options: CallOptions): Promise<Partial<FailoverStep>> {
   const { step, force: abortsUploads } = task;
   const { what, name } = step;
   const force = step.kind === 'forced';
   switch (what) {
     case 'bucket': {
-      await waitForCopy(parts, name, ({ sites }) => sites?.dropped === undefined, options);
-      const takeOver = await parts.replication.takeOver(name, { ...options, force, abortsUploads, isOfSite: true });
+      await waitForCopy(deps, name, ({ sites }) => sites?.dropped === undefined, options);
+      const takeOver = await deps.replication.takeOver(name, { ...options, force, abortsUploads, isOfSite: true });
       // The bucket may have failed over with its set, in the step of another one.
       return force && takeOver.kind === 'none' ? {} : { kind: takeOver.kind, takeOver };
     }
     case 'pair':
-      await parts.replication.becomeActive(force ? 'forced' : 'planned', options);
+      await deps.replication.becomeActive(force ? 'forced' : 'planned', options);
       return {};
     case 'standby':
-      await parts.replication.replicate(name, { suspendsStandby: true }, { ...options, force }).catch(explain(step));
+      await deps.replication.replicate(name, { suspendsStandby: true }, { ...options, force }).catch(explain(step));
       return {};
     case 'rejoin':
-      return { rejoin: await rejoin(parts, name, options) };
+      return { rejoin: await rejoin(deps, name, options) };
     case 'group': {
-      const { kind } = await parts.group.takeOver({ force, isTemporary: true }, options);
+      const { kind } = await deps.group.takeOver({ force, isTemporary: true }, options);
       // The group's home may have followed the active site by now.
       return kind === 'none' ? {} : { kind };
     }
     case 'target':
     case 'edge':
-      await parts.attachments.take(await findAttachment(parts, step, options), { ...options, force });
+      await deps.attachments.take(await findAttachment(deps, step, options), { ...options, force });
       return {};
     default:
       return unreachable(what);
@@ -134,22 +134,26 @@ function explain({ name, from, to }: FailoverStep) {
   };
 }
 
-async function stay(parts: FailoverParts, step: FailoverStep, options: CallOptions): Promise<Partial<FailoverStep>> {
-  if (step.what === 'bucket') await parts.replication.replicate(step.name, { forgetsFormer: true }, options);
-  else if (step.what === 'pair') await parts.replication.becomeActive('for-good', options);
-  else if (step.what === 'group') await parts.group.forgetFormerHome(options);
-  else await parts.attachments.keep(await findAttachment(parts, { ...step, from: step.to }, options), options);
+async function stay(
+  deps: FailoverDependencies,
+  step: FailoverStep,
+  options: CallOptions,
+): Promise<Partial<FailoverStep>> {
+  if (step.what === 'bucket') await deps.replication.replicate(step.name, { forgetsFormer: true }, options);
+  else if (step.what === 'pair') await deps.replication.becomeActive('for-good', options);
+  else if (step.what === 'group') await deps.group.forgetFormerHome(options);
+  else await deps.attachments.keep(await findAttachment(deps, { ...step, from: step.to }, options), options);
   return {};
 }
 
 /** An earlier step may just have taken the bucket from this site, which must first hear of that. */
-async function rejoin(parts: FailoverParts, name: string, options: CallOptions): Promise<RejoinReport> {
-  await waitForCopy(parts, name, isReplica, options);
+async function rejoin(deps: FailoverDependencies, name: string, options: CallOptions): Promise<RejoinReport> {
+  await waitForCopy(deps, name, isReplica, options);
   try {
-    return await parts.replication.rejoin(name, options);
+    return await deps.replication.rejoin(name, options);
   } catch (error) {
     // A copy that has nothing to set aside becomes a writer again by itself, and a writer refuses to rejoin.
-    const { record } = await findBucket(parts.kv, name, options);
+    const { record } = await findBucket(deps.kv, name, options);
     if (!isCopysetError(error, 'precondition_failed') || !isReplica(record) || !isWriter(record.sites)) throw error;
     return { setAside: 0, setAsideIn: setAsideBucketName(name), undoneDeletes: 0, changedSettings: [] };
   }
@@ -157,7 +161,7 @@ async function rejoin(parts: FailoverParts, name: string, options: CallOptions):
 
 /** A site that has just joined, or whose bucket has just got a new home, creates its replica within seconds. */
 async function waitForCopy(
-  { kv, clock }: FailoverParts,
+  { kv, clock }: FailoverDependencies,
   name: string,
   isReady: (bucket: BucketRecord) => boolean,
   options: CallOptions,
@@ -169,7 +173,7 @@ async function waitForCopy(
   }
 }
 
-async function findAttachment({ attachments }: FailoverParts, step: FailoverStep, options: CallOptions) {
+async function findAttachment({ attachments }: FailoverDependencies, step: FailoverStep, options: CallOptions) {
   const { what, name, from, to } = step;
   const named = (await attachments.list(options)).filter((each) => each.kind === what && each.name === name);
   const found = named.find(({ site }) => site === from) ?? named.find(({ site }) => site === to);

@@ -7,16 +7,16 @@ import { throwIfBug } from '../../../../base/errors.ts';
 import type { JobRunner } from '../../../../base/jobs/runner.ts';
 import type { Log } from '../../../../base/observe/log.ts';
 import { failOverUnattended } from './service.ts';
-import type { FailoverParts } from './steps.ts';
+import type { FailoverDependencies } from './steps.ts';
 
-type Parts = FailoverParts & { readonly log: Log };
+type Dependencies = FailoverDependencies & { readonly log: Log };
 
 const pauseMs = 1_000;
 const maxSilenceMs = 60_000;
 
 /** Starts the job. It stops with the runner. */
-export function watchPartner(parts: Parts, jobs: JobRunner): void {
-  const { group, replication, clock } = parts;
+export function watchPartner(deps: Dependencies, jobs: JobRunner): void {
+  const { group, replication, clock } = deps;
   const rules = { on: 'coordinator', withOldCatalog: 'run', pauseMs, stalledAfterMs: 10 * maxSilenceMs } as const;
   let nextAttemptMs = 0;
   jobs.every('failover of the partner', { ...rules, isUrgent: true }, async (call) => {
@@ -31,15 +31,15 @@ export function watchPartner(parts: Parts, jobs: JobRunner): void {
     if (!isLost || state.silentMs < maxSilenceMs || clock.monotonicMs() < nextAttemptMs) return;
     // The steps that fail are tried again after another minute.
     nextAttemptMs = clock.monotonicMs() + maxSilenceMs;
-    await takeAttachments(parts, partner.name, call);
+    await takeAttachments(deps, partner.name, call);
   });
 }
 
-async function takeAttachments(parts: Parts, from: string, options: CallOptions): Promise<void> {
-  if (!(await parts.attachments.list(options)).some(({ site }) => site === from)) return;
-  for await (const { isPlan, steps } of failOverUnattended(parts, from, options))
+async function takeAttachments(deps: Dependencies, from: string, options: CallOptions): Promise<void> {
+  if (!(await deps.attachments.list(options)).some(({ site }) => site === from)) return;
+  for await (const { isPlan, steps } of failOverUnattended(deps, from, options))
     for (const { what, name, to, result, error } of isPlan ? [] : steps)
-      parts.log.warn('A step of a failover has run, because a site is silent.', {
+      deps.log.warn('A step of a failover has run, because a site is silent.', {
         what,
         name,
         from,

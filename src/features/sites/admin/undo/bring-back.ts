@@ -12,7 +12,7 @@ import { settingsUnder } from '../../../../store/catalog/saved-settings.ts';
 import { checkBucketName, refuseReservedName } from '../../../../store/object/names.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { createBucket } from '../../roles/names/create-bucket.ts';
-import type { NameParts } from '../../roles/names/partner.ts';
+import type { NameDependencies } from '../../roles/names/partner.ts';
 import { readName } from '../../roles/names/read-names.ts';
 
 type Request = {
@@ -26,16 +26,16 @@ type Request = {
  * Creates the bucket like any other, and resolves with notes for the operator. It can be repeated. Rejects with
  * `already_exists` if another bucket has the name.
  */
-export async function bringBack(parts: NameParts, request: Request, options: CallOptions): Promise<string[]> {
+export async function bringBack(deps: NameDependencies, request: Request, options: CallOptions): Promise<string[]> {
   const { deleted, name, onlyChecks } = request;
   checkBucketName(name);
   if (name !== deleted.name) refuseReservedName(name);
   if (onlyChecks) return [];
   const { readsLatest, keepsLostStandby } = deleted.sites ?? {};
-  const creation = { bucket: newRecord(parts, deleted, name), readsLatest, keepsLostStandby };
-  const { sites } = await createBucket(parts, creation, options).catch(async (error: unknown) => {
+  const creation = { bucket: newRecord(deps, deleted, name), readsLatest, keepsLostStandby };
+  const { sites } = await createBucket(deps, creation, options).catch(async (error: unknown) => {
     if (!isCopysetError(error, 'already_exists')) throw error;
-    const found = await readName(parts, name, options);
+    const found = await readName(deps, name, options);
     if (found === undefined || !isReturnOf(found, { name: deleted.name, lastingId: lastingIdOf(deleted) }))
       throw nameInUse(name);
     return found;

@@ -47,33 +47,33 @@ const keptDecoder = versionCodec.only('bytes', 'removedAtMs');
 const visibleDecoder = versionCodec.only('key', 'isDeleteMarker');
 
 export class KeptVersionsMonitor {
-  readonly #parts: SiteParts;
+  readonly #deps: SiteParts;
   /** For each bucket that was counted recently, the number of lost objects below which no new count is needed. */
   readonly #harmless = new Map<BucketId, { readonly objects: number; readonly untilMs: number }>();
 
-  constructor(parts: SiteParts) {
-    this.#parts = parts;
+  constructor(deps: SiteParts) {
+    this.#deps = deps;
   }
 
   /** Resolves with false if no bucket has kept versions or losses. */
   async round(options: CallOptions): Promise<boolean> {
-    const { kv, clock, stamps } = this.#parts.context;
+    const { kv, clock, stamps } = this.#deps.context;
     for (const [id, { untilMs }] of this.#harmless) if (untilMs < clock.monotonicMs()) this.#harmless.delete(id);
     const tallies = await collectRecords(kv, tallyCodec, allTallies, options);
     if (tallies.length === 0) return false;
     // The buckets are read after the tallies, so a missing bucket was deleted.
-    const buckets = await this.#parts.context.buckets.byId(options);
+    const buckets = await this.#deps.context.buckets.byId(options);
     const sizes = tallies.map((tally) => [tally, tally.recordBytes] as const);
-    const tooLarge = largestBeyond(sizes, this.#parts.limits.maxLogBytes);
+    const tooLarge = largestBeyond(sizes, this.#deps.limits.maxLogBytes);
     const isDeleted = absenceCheck(kv, () => listBuckets(kv, options), options);
     const surplus = this.#surplusBuckets(tallies);
     for (const tally of tallies) {
       const bucket = buckets.get(tally.bucketId);
       if (tally.deleted !== undefined) {
-        const isOver = tally.deleted.atMs + this.#parts.limits.undoWindowMs <= stamps.passedMs();
+        const isOver = tally.deleted.atMs + this.#deps.limits.undoWindowMs <= stamps.passedMs();
         // A home that was restored from an old copy can offer the deleted bucket again.
         if (isOver || surplus.has(tally) || bucket !== undefined)
-          await giveUpBucket(this.#parts, tally.bucketId, options);
+          await giveUpBucket(this.#deps, tally.bucketId, options);
         else await this.#expire(tally, { isOrphan: false, isTooLarge: tooLarge.includes(tally) }, options);
         continue;
       }
@@ -96,17 +96,17 @@ export class KeptVersionsMonitor {
   #surplusBuckets(tallies: readonly Tally[]): ReadonlySet<Tally> {
     const deleted = tallies.filter(isOfDeletedBucket);
     deleted.sort((a, b) => b.bytes - a.bytes || b.versions - a.versions || b.deleted.atMs - a.deleted.atMs);
-    return new Set(deleted.slice(this.#parts.limits.maxBuckets));
+    return new Set(deleted.slice(this.#deps.limits.maxBuckets));
   }
 
   /** An undo waits for the end of a first copy. Resolves with the last time at which such a copy was running. */
   async #noteFirstCopy({ blockedAtMs = 0 }: Tally, { id, sites }: BucketRecord, options: CallOptions) {
-    const { context, limits } = this.#parts;
+    const { context, limits } = this.#deps;
     const nowMs = context.stamps.nowMs();
     const isRecent = nowMs - blockedAtMs < limits.undoWindowMs * overdueRatio;
     if (sites?.isIncomplete !== true || limits.undoWindowMs === 0 || isRecent) return blockedAtMs;
     if ((await readLink(context.kv, id, sites.home, options))?.scan?.isFirst !== true) return blockedAtMs;
-    await changeTally(this.#parts, id, { update: (tally) => ({ ...tally, blockedAtMs: nowMs }) }, options);
+    await changeTally(this.#deps, id, { update: (tally) => ({ ...tally, blockedAtMs: nowMs }) }, options);
     return nowMs;
   }
 
@@ -117,7 +117,7 @@ export class KeptVersionsMonitor {
     options: CallOptions,
   ): Promise<void> {
     if (oldestMs === undefined) return;
-    const { context, limits, wallMs, isSpaceNeeded, log } = this.#parts;
+    const { context, limits, wallMs, isSpaceNeeded, log } = this.#deps;
     const nowMs = Math.floor(wallMs());
     const expiredMs = context.stamps.passedMs() - limits.undoWindowMs;
     const needsSpace = isSpaceNeeded();
@@ -127,7 +127,7 @@ export class KeptVersionsMonitor {
     const selection = isDue
       ? { upToMs: isOrphan || needsSpace ? Number.POSITIVE_INFINITY : expiredMs }
       : { upToMs: (oldestMs + context.stamps.nowMs()) / 2, maxRecordBytes: recordBytes / 4 };
-    const { versions, bytes, oldestLeftMs } = await giveUp(this.#parts, { bucketId, ...selection }, options);
+    const { versions, bytes, oldestLeftMs } = await giveUp(this.#deps, { bucketId, ...selection }, options);
     const isEarly = (needsSpace || !isDue) && versions > 0;
     if (isEarly) log.warn('Deleted versions were given up early, because space is needed.', { versions, bytes });
     const { entries } = await context.kv.range({ ...keptIn(bucketId), limit: 1 }, options);
@@ -136,15 +136,15 @@ export class KeptVersionsMonitor {
       oldestMs: Math.min(context.stamps.nowMs(), oldestLeftMs),
       ...(isEarly && { givenUpAtMs: nowMs }),
     });
-    await changeTally(this.#parts, bucketId, { update }, options);
+    await changeTally(this.#deps, bucketId, { update }, options);
     // A version that a rejoin brought back can be kept twice, so the sums are corrected when nothing is left.
     const reset = (tally: Tally) => ({ ...tally, versions: 0, bytes: 0, recordBytes: 0, oldestMs: undefined });
     if (entries.length === 0)
-      await changeTally(this.#parts, bucketId, { update: reset, expect: [emptyRange(keptIn(bucketId))] }, options);
+      await changeTally(this.#deps, bucketId, { update: reset, expect: [emptyRange(keptIn(bucketId))] }, options);
   }
 
   async #judge(tally: Tally, { id, name }: BucketRecord, options: CallOptions): Promise<void> {
-    const { limits, wallMs, log, context } = this.#parts;
+    const { limits, wallMs, log, context } = this.#deps;
     const nowMs = Math.floor(wallMs());
     const ratio = limits.massDeletePercent / 100;
     const lost = ratio === 0 ? 0 : (notableLoss(tally, nowMs)?.objects ?? 0);
@@ -152,12 +152,12 @@ export class KeptVersionsMonitor {
       const { atMs, objectsBefore } = tally.alarm;
       const isOld = context.stamps.passedMs() > atMs + Math.max(dayMs, limits.undoWindowMs);
       const isOver = isOld || lost === 0 || lost < ratio * objectsBefore;
-      if (isOver) await changeTally(this.#parts, id, { update: (now) => ({ ...now, alarm: undefined }) }, options);
+      if (isOver) await changeTally(this.#deps, id, { update: (now) => ({ ...now, alarm: undefined }) }, options);
       return;
     }
     if (lost === 0 || lost < (this.#harmless.get(id)?.objects ?? 0)) return;
     // Counting twice as far as needed keeps a long series of deletes from causing many counts.
-    const objectsBefore = lost + (await countObjects(this.#parts, { id, limit: (2 * lost) / ratio }, options));
+    const objectsBefore = lost + (await countObjects(this.#deps, { id, limit: (2 * lost) / ratio }, options));
     if (lost < ratio * objectsBefore) {
       this.#harmless.set(id, { objects: ratio * objectsBefore, untilMs: context.clock.monotonicMs() + countLastsMs });
       return;
@@ -167,12 +167,12 @@ export class KeptVersionsMonitor {
       losses: recentLosses(now, nowMs),
       alarm: { atMs: context.stamps.nowMs(), objectsBefore },
     });
-    await changeTally(this.#parts, id, { update }, options);
+    await changeTally(this.#deps, id, { update }, options);
     log.warn('A large part of a bucket was deleted. `copyset status` says how to undo that.', { bucket: name });
   }
 
   async #dropIfUnused(id: BucketId, isOrphan: boolean, options: CallOptions): Promise<void> {
-    const { context, limits, wallMs } = this.#parts;
+    const { context, limits, wallMs } = this.#deps;
     const stored = await readRecord(context.kv, tallyCodec, tallyKey(id), options);
     if (stored === undefined || stored.record.oldestMs !== undefined || stored.record.deleted !== undefined) return;
     const { givenUpAtMs = 0, alarm } = stored.record;
@@ -182,8 +182,8 @@ export class KeptVersionsMonitor {
   }
 }
 
-async function countObjects(parts: SiteParts, { id, limit }: { id: BucketId; limit: number }, options: CallOptions) {
-  const kv = withRetriedReads(parts.context.kv, parts.context.clock);
+async function countObjects(deps: SiteParts, { id, limit }: { id: BucketId; limit: number }, options: CallOptions) {
+  const kv = withRetriedReads(deps.context.kv, deps.context.clock);
   let count = 0;
   let lastKey = '';
   for await (const { record } of scanRecords(kv, visibleDecoder, versionsIn(id), options)) {
@@ -204,9 +204,9 @@ type Selection = {
 };
 
 /** Deletes kept versions. Garbage collection then deletes their blocks. */
-export async function giveUp(parts: SiteParts, selection: Selection, options: CallOptions) {
+export async function giveUp(deps: SiteParts, selection: Selection, options: CallOptions) {
   const { bucketId, prefix, upToMs, dryRun, maxRecordBytes = Number.POSITIVE_INFINITY } = selection;
-  const kv = withRetriedReads(parts.context.kv, parts.context.clock);
+  const kv = withRetriedReads(deps.context.kv, deps.context.clock);
   let freedBytes = 0;
   const result = { versions: 0, bytes: 0, oldestLeftMs: Number.POSITIVE_INFINITY };
   const due: Stored<{ readonly bytes: number }>[] = [];
@@ -223,7 +223,7 @@ export async function giveUp(parts: SiteParts, selection: Selection, options: Ca
       recordBytes: Math.max(0, tally.recordBytes - recordBytes),
     });
     if (batch.length > 0 && dryRun !== true)
-      await changeTally(parts, bucketId, { update, delete: batch.map(({ key }) => key) }, options);
+      await changeTally(deps, bucketId, { update, delete: batch.map(({ key }) => key) }, options);
   };
   for await (const kept of scanRecords(kv, keptDecoder, keptIn(bucketId, prefix), options)) {
     const { removedAtMs = 0 } = kept.record;
@@ -241,8 +241,8 @@ export async function giveUp(parts: SiteParts, selection: Selection, options: Ca
 type TallyChange = Pick<Commit, 'expect' | 'delete'> & { readonly update: (tally: Tally) => Tally };
 
 /** Does nothing if the bucket has no tally, or if one of the given expectations fails. It also works on a full disk. */
-export async function changeTally(parts: SiteParts, id: BucketId, change: TallyChange, options: CallOptions) {
-  const { kv } = parts.context;
+export async function changeTally(deps: SiteParts, id: BucketId, change: TallyChange, options: CallOptions) {
+  const { kv } = deps.context;
   for (let tries = 0; tries < maxAttempts; tries++) {
     const stored = await readRecord(kv, tallyCodec, tallyKey(id), options);
     if (stored === undefined) return;
@@ -257,19 +257,19 @@ export async function changeTally(parts: SiteParts, id: BucketId, change: TallyC
 }
 
 /** Forgets the losses of a bucket, and resolves with true if they were reported as a mass deletion. */
-export async function acceptDeletion(parts: SiteParts, name: string, options: CallOptions): Promise<boolean> {
-  const { id } = (await findBucket(parts.context.kv, name, options)).record;
+export async function acceptDeletion(deps: SiteParts, name: string, options: CallOptions): Promise<boolean> {
+  const { id } = (await findBucket(deps.context.kv, name, options)).record;
   let wasReported = false;
   const update = (tally: Tally) => {
     wasReported = tally.alarm !== undefined;
     return { ...tally, losses: [], alarm: undefined };
   };
-  await changeTally(parts, id, { update }, options);
+  await changeTally(deps, id, { update }, options);
   return wasReported;
 }
 
 /** Gives up the record of a deleted bucket. The monitor then gives up the versions that are left. */
-export function giveUpBucket(parts: SiteParts, id: BucketId, options: CallOptions): Promise<void> {
+export function giveUpBucket(deps: SiteParts, id: BucketId, options: CallOptions): Promise<void> {
   const update = (tally: Tally) => ({ ...tally, deleted: undefined });
-  return changeTally(parts, id, { update, delete: [keptBucketKey(id)] }, options);
+  return changeTally(deps, id, { update, delete: [keptBucketKey(id)] }, options);
 }

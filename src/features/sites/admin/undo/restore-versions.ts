@@ -90,11 +90,11 @@ const keepAliveMs = 5_000;
 const versionsAtOnce = 32;
 
 export class Restorer {
-  readonly #parts: GuardParts;
+  readonly #deps: GuardParts;
   readonly #memory = new Semaphore('blocks of an undo', 64 * MiB, Number.POSITIVE_INFINITY);
 
-  constructor(parts: GuardParts) {
-    this.#parts = parts;
+  constructor(deps: GuardParts) {
+    this.#deps = deps;
   }
 
   get methods(): PeerMethod[] {
@@ -103,16 +103,16 @@ export class Restorer {
 
   #method(): PeerMethod {
     const { name } = restoreAtHome;
-    const parts = this.#parts;
+    const deps = this.#deps;
     const restore = this.restore.bind(this);
     return {
       name,
       async *answer(peer, bytes, { signal }) {
         const request = decodeMessage(restoreAtHome.request, bytes, { site: peer.name, method: name });
-        const bucket = await findAgreed(parts, request, peer, { signal });
+        const bucket = await findAgreed(deps, request, peer, { signal });
         const work = restore({ ...request, bucket, from: peer.name }, { signal });
         const ended = work.catch(() => undefined);
-        while (!(await settlesWithin(ended, keepAliveMs, { clock: parts.context.clock, signal })))
+        while (!(await settlesWithin(ended, keepAliveMs, { clock: deps.context.clock, signal })))
           yield Uint8Array.of(0);
         yield answerCodec.encode({ results: await work });
       },
@@ -121,35 +121,35 @@ export class Restorer {
 
   /** Resolves with one result for each restoration. Like a client's write, it waits for the standby. */
   restore(batch: Batch, options: CallOptions): Promise<Result[]> {
-    const parts = this.#parts;
-    const { kv } = parts.context;
+    const deps = this.#deps;
+    const { kv } = deps.context;
     const { bucket, from: site } = batch;
-    const downloader = site === undefined ? undefined : parts.intakes.downloaderFor(site);
+    const downloader = site === undefined ? undefined : deps.intakes.downloaderFor(site);
     const work = async () => {
-      if (isReplicated(bucket) && isWriter(bucket.sites)) await seeEarlierWrites(parts, bucket, options);
+      if (isReplicated(bucket) && isWriter(bucket.sites)) await seeEarlierWrites(deps, bucket, options);
       const stored = await findBucket(kv, bucket.name, options);
       requireHome(stored.record);
       if (stored.record.id !== bucket.id) throw new CopysetError('not_found', `bucket ${bucket.name} was deleted`);
-      const distance = 1 + parts.context.random.integer(stampsPerMs);
+      const distance = 1 + deps.context.random.integer(stampsPerMs);
       const results = await mapBounded(batch.restorations, versionsAtOnce, (restoration) =>
         this.#restoreOne({ ...restoration, bucket: stored, batch, downloader, distance }, options).catch(asFailure),
       );
       // A link takes new objects off the bucket's losses, but no link brings these objects to the home.
       const count = batch.restorations.filter((each, at) => each.becomesCurrent && results[at]?.outcome === 'restored');
-      await changeTally(parts, bucket.id, { update: (tally) => withNewObjects(tally, count.length) }, options);
+      await changeTally(deps, bucket.id, { update: (tally) => withNewObjects(tally, count.length) }, options);
       return results;
     };
-    return guardWrite(parts, { bucket: bucket.name, decides: true }, work, options);
+    return guardWrite(deps, { bucket: bucket.name, decides: true }, work, options);
   }
 
   async #restoreOne(task: Task, options: CallOptions): Promise<Result> {
-    const { context } = this.#parts;
+    const { context } = this.#deps;
     const { record } = task.bucket;
     const session = new WriteSession(context, { classId: classOf(record), quorum: record.writeQuorum });
     try {
       if ((await this.#planWrite(task, options)) === undefined) return { outcome: 'changed' };
       await this.#storeContent(session, task, options);
-      using toStandby = new WriteTransfer(this.#parts, this.#parts.sender, {
+      using toStandby = new WriteTransfer(this.#deps, this.#deps.sender, {
         bucket: record.name,
         key: task.version.key,
       });
@@ -169,7 +169,7 @@ export class Restorer {
 
   /** Resolves with undefined if the restoration no longer fits the key or the bucket. */
   async #planWrite(task: Task, options: CallOptions): Promise<Omit<PutVersion, 'guard'> | undefined> {
-    const { kv, stamps, random } = this.#parts.context;
+    const { kv, stamps, random } = this.#deps.context;
     const { version, becomesCurrent, after } = task;
     const bucket = await reloadBucket(kv, task.bucket, options);
     const { id, versioning, sites } = bucket.record;
@@ -210,7 +210,7 @@ export class Restorer {
   }
 
   #storeContent(session: WriteSession, { version, downloader }: Task, options: CallOptions): Promise<void> {
-    const { context } = this.#parts;
+    const { context } = this.#deps;
     const readHere = async (block: BlockLocation): Promise<ArrivedBlock> => {
       using held = new DisposableStack();
       held.use(await this.#memory.acquire(Math.min(this.#memory.capacity, block.bytes ?? maxManifestBytes), options));

@@ -39,7 +39,7 @@ import { acceptDeletion, giveUp, giveUpBucket } from './kept-monitor.ts';
 import { type Decision, planUndo, type Scope } from './plan-undo.ts';
 import { type Batch, type Restorer, type Result, restoreAtHome } from './restore-versions.ts';
 
-export type UndoParts = GuardParts & { readonly restorer: Restorer };
+export type UndoDependencies = GuardParts & { readonly restorer: Restorer };
 
 const perBatch = { versions: 256, recordBytes: MiB, contentBytes: 256 * MiB };
 /** This many last files are sorted at a time. */
@@ -50,42 +50,42 @@ type Counts = {
   -readonly [Name in Exclude<keyof UndoProgress, 'isDone' | 'versions' | 'notes' | 'broughtBack'>]: number;
 };
 
-export function undoService(parts: UndoParts): Omit<UndoService, 'handleUnreplicated'> {
+export function undoService(deps: UndoDependencies): Omit<UndoService, 'handleUnreplicated'> {
   return {
-    undoDeletes: (request, options = {}) => undoDeletes(parts, request, options),
-    forgetDeleted: (request, options = {}) => forgetDeleted(parts, request, options),
-    acceptDeletion: async ({ bucket }, options = {}) => ({ wasReported: await acceptDeletion(parts, bucket, options) }),
+    undoDeletes: (request, options = {}) => undoDeletes(deps, request, options),
+    forgetDeleted: (request, options = {}) => forgetDeleted(deps, request, options),
+    acceptDeletion: async ({ bucket }, options = {}) => ({ wasReported: await acceptDeletion(deps, bucket, options) }),
   };
 }
 
-async function forgetDeleted(parts: UndoParts, request: ForgetRequest, options: CallOptions) {
-  const { kv } = parts.context;
+async function forgetDeleted(deps: UndoDependencies, request: ForgetRequest, options: CallOptions) {
+  const { kv } = deps.context;
   const { bucket: name, prefix, dryRun, onlyExisting } = request;
   const all = await findDeleted(kv, name, options);
   const isGone = all.length > 0 && onlyExisting !== true && (await kv.get(bucketKey(name), options)) === undefined;
   // A delete that is still on its way would be kept afterwards.
-  const warning = isGone ? undefined : await catchUpWithAll(parts, name, options);
+  const warning = isGone ? undefined : await catchUpWithAll(deps, name, options);
   const bucket = isGone ? undefined : (await findBucket(kv, name, options)).record;
   const isMeant = ({ deleted }: DeletedTally) => onlyExisting !== true || (bucket && isReturnOf(bucket, deleted));
   const deletedIds = all.filter(isMeant).map(({ bucketId }) => bucketId);
   const sums = { versions: 0, bytes: 0 };
   for (const bucketId of new Set(bucket === undefined ? deletedIds : [bucket.id, ...deletedIds])) {
     const selection = { bucketId, prefix, dryRun, upToMs: Number.POSITIVE_INFINITY };
-    const { versions, bytes } = await giveUp(parts, selection, options);
+    const { versions, bytes } = await giveUp(deps, selection, options);
     sums.versions += versions;
     sums.bytes += bytes;
   }
   if (prefix === '' && dryRun !== true) {
-    for (const id of deletedIds) await giveUpBucket(parts, id, options);
-    if (bucket !== undefined) await acceptDeletion(parts, name, options);
+    for (const id of deletedIds) await giveUpBucket(deps, id, options);
+    if (bucket !== undefined) await acceptDeletion(deps, name, options);
   }
   return { ...sums, ...(warning !== undefined && { warning }) };
 }
 
 /** Runs step 1, and returns what to plan. In a dry run, the record of a deleted bucket stands in for the new one. */
-async function prepare(parts: UndoParts, request: UndoRequest, options: CallOptions) {
+async function prepare(deps: UndoDependencies, request: UndoRequest, options: CallOptions) {
   const { prefix, sinceMs, dryRun = false } = request;
-  const kv = withRetriedReads(parts.context.kv, parts.context.clock);
+  const kv = withRetriedReads(deps.context.kv, deps.context.clock);
   const { name, deleted, earlier, other } = await findTarget(kv, request, options);
   const scopeOf = (bucket: BucketRecord): Scope => {
     const keptIds = [...new Set([bucket.id, ...earlier.map(({ bucketId }) => bucketId)])];
@@ -103,14 +103,14 @@ async function prepare(parts: UndoParts, request: UndoRequest, options: CallOpti
     const elsewhere = whereElse(deleted);
     if (elsewhere !== undefined && (await planUndo(scopeOf(deleted)).next()).done === true)
       throw nothingHere(elsewhere);
-    const more = await bringBack(parts, { deleted, name, onlyChecks: dryRun }, options).catch(noteFailure);
+    const more = await bringBack(deps, { deleted, name, onlyChecks: dryRun }, options).catch(noteFailure);
     notes.push(...(more ?? []));
     if (name !== deleted.name)
       notes.push('Under another name, the bucket has only the denials of its policy, and sends no events.');
   }
   const about = { notes, other, broughtBack: deleted && name };
   if (deleted !== undefined && dryRun) return { ...about, scope: scopeOf(deleted) };
-  await catchUpWithHome(parts, name, options).catch(noteFailure);
+  await catchUpWithHome(deps, name, options).catch(noteFailure);
   const { record: bucket } = await findBucket(kv, name, options);
   // The name may have passed to another bucket meanwhile, which must not get these objects.
   if (!earlier.every((tally) => isReturnOf(bucket, tally.deleted))) throw nameInUse(name);
@@ -122,7 +122,7 @@ function nothingHere(advice: string): CopysetError {
 }
 
 async function* undoDeletes(
-  parts: UndoParts,
+  deps: UndoDependencies,
   request: UndoRequest,
   options: CallOptions,
 ): AsyncGenerator<UndoProgress> {
@@ -136,7 +136,7 @@ async function* undoDeletes(
     if (result.outcome === 'restored') counts.restoredBytes += bytes;
     else if (isCurrent) incomplete.noteMissing(key);
   };
-  const { scope, notes, other, broughtBack } = await prepare(parts, request, options);
+  const { scope, notes, other, broughtBack } = await prepare(deps, request, options);
   const { bucket } = scope;
 
   const incomplete = new IncompleteFolders();
@@ -161,11 +161,11 @@ async function* undoDeletes(
     yield report();
     const isWanted = (decision: Planned) => passOf(decision) === pass;
     const send = pass === 'last-files' ? sendLastFiles : sendAtOnce;
-    for await (const outcomes of send(planUndo(scope), { ...options, parts, bucket, isWanted, incomplete })) {
+    for await (const outcomes of send(planUndo(scope), { ...options, deps, bucket, isWanted, incomplete })) {
       for (const [decision, outcome] of outcomes) finish(decision, decision.becomesCurrent, outcome);
       yield report();
     }
-    await catchUpWithHome(parts, bucket.name, options);
+    await catchUpWithHome(deps, bucket.name, options);
   }
   yield { ...report(), isDone: true, notes, ...(broughtBack !== undefined && { broughtBack }) };
 }
@@ -179,7 +179,7 @@ function passOf({ becomesCurrent, version }: Planned): Pass {
 }
 
 type Sending = CallOptions & {
-  readonly parts: UndoParts;
+  readonly deps: UndoDependencies;
   readonly bucket: BucketRecord;
   readonly isWanted: (decision: Planned) => boolean;
   readonly incomplete: IncompleteFolders;
@@ -187,9 +187,9 @@ type Sending = CallOptions & {
 type Outcomes = AsyncGenerator<[Planned, Outcome][]>;
 
 async function* sendAtOnce(plan: AsyncIterable<Decision> | Iterable<Decision>, sending: Sending): Outcomes {
-  const { parts, bucket, isWanted, signal } = sending;
+  const { deps, bucket, isWanted, signal } = sending;
   for await (const restorations of inBatches(plan, isWanted, perBatch)) {
-    const results = await sendToHome(parts, bucket, restorations, { signal });
+    const results = await sendToHome(deps, bucket, restorations, { signal });
     yield restorations.map((decision, at) => [decision, outcomeOf(results[at])]);
   }
 }
@@ -219,30 +219,30 @@ function outcomeOf(result: Result | undefined): Outcome {
  * Catches up with the home, and with the other writers that answer. The rest need not be waited for, because a restored
  * version cannot hide their writes.
  */
-function catchUpWithHome(parts: UndoParts, name: string, options: CallOptions): Promise<void> {
+function catchUpWithHome(deps: UndoDependencies, name: string, options: CallOptions): Promise<void> {
   const attempt = async (bucket: BucketRecord) => {
     if (!isReplicated(bucket)) return;
-    if (isWriter(bucket.sites)) await seeEarlierWrites(parts, bucket, options);
+    if (isWriter(bucket.sites)) await seeEarlierWrites(deps, bucket, options);
     if (!isReplica(bucket)) return;
     const { home } = bucket.sites;
-    await catchUpWith({ parts, bucket, site: home }, options).catch((cause: unknown) => {
+    await catchUpWith({ deps, bucket, site: home }, options).catch((cause: unknown) => {
       if (!isSiteFailure(cause)) throw cause;
       const advice = `If that site is lost, first run ${cmd`copyset failover ${name} --force`} here`;
       const message = `This command needs site ${home}, the home of bucket ${name}. ${cause.message}. ${advice}`;
       throw new CopysetError(cause.code, message, { cause });
     });
   };
-  return withCurrentRoles(parts, name, attempt, options);
+  return withCurrentRoles(deps, name, attempt, options);
 }
 
 /** Resolves with a warning if a site from which this site receives deletes does not answer. */
-async function catchUpWithAll(parts: UndoParts, name: string, options: CallOptions): Promise<string | undefined> {
+async function catchUpWithAll(deps: UndoDependencies, name: string, options: CallOptions): Promise<string | undefined> {
   const attempt = async (bucket: BucketRecord) => {
     if (!isReplicated(bucket)) return;
-    for (const site of sourcesOf(bucket.sites)) await catchUpWith({ parts, bucket, site }, options);
+    for (const site of sourcesOf(bucket.sites)) await catchUpWith({ deps, bucket, site }, options);
   };
   try {
-    await withCurrentRoles(parts, name, attempt, options);
+    await withCurrentRoles(deps, name, attempt, options);
     return undefined;
   } catch (error) {
     if (!isSiteFailure(error)) throw error;
@@ -291,7 +291,7 @@ async function* inBatches(
  * every restoration has its own condition.
  */
 function sendToHome(
-  parts: UndoParts,
+  deps: UndoDependencies,
   planned: BucketRecord,
   restorations: Batch['restorations'],
   options: CallOptions,
@@ -299,8 +299,8 @@ function sendToHome(
   const request = { restorations, keepsHistory: planned.versioning === 'enabled' };
   const attempt = async (bucket: BucketRecord): Promise<readonly Result[]> => {
     if (bucket.id !== planned.id) throw new CopysetError('not_found', `bucket ${bucket.name} was deleted`);
-    if (!isReplica(bucket)) return await parts.restorer.restore({ ...request, bucket }, options);
-    return (await askAbout({ parts, bucket, site: bucket.sites.home }, restoreAtHome, request, options)).results;
+    if (!isReplica(bucket)) return await deps.restorer.restore({ ...request, bucket }, options);
+    return (await askAbout({ deps, bucket, site: bucket.sites.home }, restoreAtHome, request, options)).results;
   };
-  return withCurrentRoles(parts, planned.name, attempt, options);
+  return withCurrentRoles(deps, planned.name, attempt, options);
 }

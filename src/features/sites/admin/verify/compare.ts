@@ -42,25 +42,25 @@ export class Comparison {
   readonly #home: Partner;
 
   constructor(run: LinkRun) {
-    const { parts } = run;
+    const { deps } = run;
     this.run = run;
-    this.#home = { parts, bucket: parts.bucket, site: parts.source };
+    this.#home = { deps, bucket: deps.bucket, site: deps.source };
   }
 
   get local(): LocalCopy {
-    return new LocalCopy(this.run.parts, this.run.bucket.id, this.run.call);
+    return new LocalCopy(this.run.deps, this.run.bucket.id, this.run.call);
   }
 
   /** Asks the home. If the connection is lost, the call is repeated for up to a minute. */
   ask<Q, A>(question: Question<Q, A>, request: Omit<Q, keyof BucketRequest>): Promise<A> {
-    const { parts, call } = this.run;
-    return patiently({ clock: parts.context.clock, ...call }, () => askLong(this.#home, question, request, call));
+    const { deps, call } = this.run;
+    return patiently({ clock: deps.context.clock, ...call }, () => askLong(this.#home, question, request, call));
   }
 
   /** Resolves when each site has what the other had at the call. Rejects if a link has stopped or has no contact. */
   async settle(): Promise<void> {
-    const { parts, bucket, site } = this.#home;
-    const { kv, clock } = parts.context;
+    const { deps, bucket, site } = this.#home;
+    const { kv, clock } = deps.context;
     using limit = deadline(clock, maxCatchUpMs, `catching up with site ${site}`, this.run.call);
     const call = { signal: limit.signal };
     if (isWriter(bucket.sites)) await confirmAt(this.#home, call);
@@ -142,7 +142,7 @@ export class Comparison {
     const isSame = (left: BucketRecord, right: BucketRecord) => compareSettings(left, right).length === 0;
     for (let [round, before]: [number, SettingsPair?] = [0]; round < maxRounds; round++) {
       const { bucket: home } = await run.ask(readHead, { beginsScan: false });
-      const { record: own } = await findUnchanged(run.parts.context.kv, run.bucket, run.call);
+      const { record: own } = await findUnchanged(run.deps.context.kv, run.bucket, run.call);
       if (isSame(own, home) || (before !== undefined && isSame(own, before.home))) return undefined;
       if (before !== undefined && isSame(own, before.own) && isSame(home, before.home)) return { own, home };
       before = { own, home };

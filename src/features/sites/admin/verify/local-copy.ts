@@ -38,15 +38,15 @@ const checksAtOnce = 16;
 const blocksPerBatch = 500;
 
 export class LocalCopy {
-  readonly #parts: SiteParts;
+  readonly #deps: SiteParts;
   readonly #kv: Kv;
   readonly #bucket: BucketId;
   readonly #call: CallOptions;
   #hasQueue: Promise<boolean> | undefined;
 
-  constructor(parts: SiteParts, bucket: BucketId, { signal }: CallOptions) {
-    this.#parts = parts;
-    this.#kv = withRetriedReads(parts.context.kv, parts.context.clock);
+  constructor(deps: SiteParts, bucket: BucketId, { signal }: CallOptions) {
+    this.#deps = deps;
+    this.#kv = withRetriedReads(deps.context.kv, deps.context.clock);
     this.#bucket = bucket;
     this.#call = { signal };
   }
@@ -116,7 +116,7 @@ export class LocalCopy {
   }
 
   async canRead(block: BlockLocation): Promise<boolean> {
-    const { blocks, memory } = this.#parts.context;
+    const { blocks, memory } = this.#deps.context;
     using _ = await acquireForBlock(memory, block.bytes ?? 1, this.#call);
     return await blocks
       .read(block, { ...this.#call, skipsTiers: true })
@@ -126,13 +126,13 @@ export class LocalCopy {
 
   /** Returns the contents with an unreadable block. Only the blocks that this site has a reason to doubt are read. */
   async #findLost(contents: readonly Content[]): Promise<Set<Content>> {
-    const steps = new Steps(this.#parts.context.clock);
+    const steps = new Steps(this.#deps.context.clock);
     const lost = new Set<Content>();
     const pending: { readonly block: BlockLocation; readonly content: Content }[] = [];
     const flush = async () => {
       const batch = pending.splice(0);
       const blocks = batch.map(({ block }) => block);
-      const doubtful = new Set((await this.#parts.findDoubtful?.(blocks, this.#call)) ?? blocks);
+      const doubtful = new Set((await this.#deps.findDoubtful?.(blocks, this.#call)) ?? blocks);
       await mapBounded(batch, checksAtOnce, async ({ block, content }) => {
         const mustRead = !lost.has(content) && (doubtful.has(block) || (await this.#isQueued(block)));
         if (mustRead && !(await this.canRead(block))) lost.add(content);
@@ -155,11 +155,11 @@ export class LocalCopy {
    */
   async #someBlock(content: Content, test: (block: BlockLocation) => Promise<boolean>): Promise<boolean> {
     const { classId } = content;
-    const { blocks } = this.#parts.context;
+    const { blocks } = this.#deps.context;
     const readNode = (node: BlockLocation) => blocks.read(node, { ...this.#call, skipsTiers: true }).then(decodeNode);
     const walk = { ...this.#call, readNode, skipsRepeats: true };
     try {
-      for await (const { ref } of walkContent(this.#parts.context, content, walk))
+      for await (const { ref } of walkContent(this.#deps.context, content, walk))
         if (await test({ ...ref, classId })) return true;
       return false;
     } catch (error) {

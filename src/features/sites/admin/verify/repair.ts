@@ -59,7 +59,7 @@ export async function repairVersion(comparison: Comparison, pair: Pair): Promise
 }
 
 async function repairMissing(comparison: Comparison, { name, own }: Pair): Promise<string> {
-  const { bucket, parts, call } = comparison.run;
+  const { bucket, deps, call } = comparison.run;
   const { home } = bucket.sites;
   if (!own.isRemoved) {
     const { isReadable } = await comparison.ask(resendVersion, { version: name, onlyChecks: false });
@@ -70,14 +70,14 @@ async function repairMissing(comparison: Comparison, { name, own }: Pair): Promi
       'A repair neither undoes a delete nor deletes the last copy. ' +
       `Delete the version in site ${home}, and first copy it if you need it.`
     );
-  await logAgain(parts.context.kv, bucket, name, call);
+  await logAgain(deps.context.kv, bucket, name, call);
   return `The delete was sent to site ${home} again.`;
 }
 
 /** Handles a version that the home lacks, or that has other content there. */
 async function replaceContent(comparison: Comparison, { name, home }: Pair, own: VersionRecord): Promise<string> {
   const { run } = comparison;
-  const site = run.parts.source;
+  const site = run.deps.source;
   const resend = async (onlyChecks: boolean) =>
     (await comparison.ask(resendVersion, { version: name, onlyChecks })).isReadable;
   if (home.record !== undefined && !(await resend(true))) return cannotSupply(site);
@@ -93,7 +93,7 @@ async function replaceContent(comparison: Comparison, { name, home }: Pair, own:
  */
 async function replaceAttributes(comparison: Comparison, own: VersionRecord, home: VersionRecord): Promise<string> {
   const { run } = comparison;
-  const taken = `The values of site ${run.parts.source} were copied.`;
+  const taken = `The values of site ${run.deps.source} were copied.`;
   const hasMissedChange = isNewer(home, own) && !compareRecords(own, home).includes('metadata');
   if (hasMissedChange && !losesLock(run, own, home)) {
     const { isReadable } = await comparison.ask(resendVersion, { version: home, onlyChecks: false });
@@ -104,12 +104,12 @@ async function replaceAttributes(comparison: Comparison, own: VersionRecord, hom
   return `${taken} ${await setAsideNote(run)}`;
 }
 
-function losesLock({ parts }: LinkRun, own: VersionRecord, home: VersionRecord | undefined): boolean {
-  return weakens(own.lock, home?.lock, parts.context.stamps.passedMs());
+function losesLock({ deps }: LinkRun, own: VersionRecord, home: VersionRecord | undefined): boolean {
+  return weakens(own.lock, home?.lock, deps.context.stamps.passedMs());
 }
 
-async function setAsideNote({ parts, bucket, call }: LinkRun): Promise<string> {
-  const holder = await findHolderName(parts.context.kv, bucket, call);
+async function setAsideNote({ deps, bucket, call }: LinkRun): Promise<string> {
+  const holder = await findHolderName(deps.context.kv, bucket, call);
   return `What site ${bucket.sites.self} had is now in s3://${holder} there.`;
 }
 
@@ -140,11 +140,11 @@ export function logAgain(kv: Kv, bucket: ReplicatedBucket, name: VersionName, op
  * collection.
  */
 export async function restoreBlocks(run: LinkRun, own: VersionRecord, other: VersionRecord): Promise<true> {
-  const { parts, bucket, call } = run;
-  const { context } = parts;
+  const { deps, bucket, call } = run;
+  const { context } = deps;
   const { classId } = own;
-  const local = new LocalCopy(parts, bucket.id, call);
-  const downloader = parts.intakes.downloaderFor(parts.source);
+  const local = new LocalCopy(deps, bucket.id, call);
+  const downloader = deps.intakes.downloaderFor(deps.source);
   const fetch = (block: Block) => downloader.download({ ...block, classId: other.classId }, call);
   const restore = async ({ name, bytes }: Block) => {
     if (await local.canRead({ name, bytes, classId })) return;
@@ -168,10 +168,10 @@ export async function restoreBlocks(run: LinkRun, own: VersionRecord, other: Ver
 }
 
 export async function repairSettings(run: LinkRun, { own, home }: SettingsPair): Promise<string> {
-  const site = run.parts.source;
+  const site = run.deps.source;
   if (own.objectLock !== undefined && home.objectLock === undefined)
     return `A repair does not turn object lock off. Turn it on in site ${site}.`;
-  const { kv } = run.parts.context;
+  const { kv } = run.deps.context;
   const attempt = async () => {
     const stored = await findUnchanged(kv, run.bucket, run.call);
     // If the link has brought newer settings meanwhile, they must stay.

@@ -21,13 +21,13 @@ type Outcome = Pick<Verification, 'replica' | 'versions' | 'found' | 'repaired' 
 /**
  * Stores the outcome of a verification. A failure keeps the last result, and never lowers the number of differences.
  */
-export function storeResult(parts: SiteParts, bucket: ReplicatedBucket, outcome: Outcome, options: CallOptions) {
-  const { kv } = parts.context;
+export function storeResult(deps: SiteParts, bucket: ReplicatedBucket, outcome: Outcome, options: CallOptions) {
+  const { kv } = deps.context;
   const { replica, versions, found, repaired, error } = outcome;
   const key = verificationKey(bucket.id, replica);
   const attempt = async () => {
     const stored = await readRecord(kv, verificationCodec, key, options);
-    const first = firstRecord(parts, replica);
+    const first = firstRecord(deps, replica);
     const nowMs = first.sinceMs;
     const differences = found - repaired;
     const before = stored?.record ?? first;
@@ -67,8 +67,8 @@ function keptBy({ sites: { home, self, replicas } }: ReplicatedBucket): readonly
   return home === self ? replicas : [self];
 }
 
-export async function readResults(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
-  const { context, wallMs, verifyPeriodMs = 0 } = parts;
+export async function readResults(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
+  const { context, wallMs, verifyPeriodMs = 0 } = deps;
   const results: LastVerification[] = [];
   for await (const { record } of scanRecords(context.kv, verificationCodec, verificationsOf(bucket.id), options)) {
     const { replica, sinceMs, endedAtMs, versions, differences, repaired, error } = record;
@@ -84,8 +84,8 @@ export async function readResults(parts: SiteParts, bucket: ReplicatedBucket, op
  * Starts the period of each new replica, and forgets former replicas. Resolves with true if this site is a replica that
  * should verify itself now.
  */
-export async function keepSchedule(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<boolean> {
-  const { context, wallMs, verifyPeriodMs = 0 } = parts;
+export async function keepSchedule(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<boolean> {
+  const { context, wallMs, verifyPeriodMs = 0 } = deps;
   const { kv } = context;
   const records = new Map<string, VerificationRecord>();
   for await (const { key, record } of scanRecords(kv, verificationCodec, verificationsOf(bucket.id), options)) {
@@ -94,7 +94,7 @@ export async function keepSchedule(parts: SiteParts, bucket: ReplicatedBucket, o
   }
   for (const replica of keptBy(bucket).filter((site) => !records.has(site))) {
     const key = verificationKey(bucket.id, replica);
-    const value = verificationCodec.encode(firstRecord(parts, replica));
+    const value = verificationCodec.encode(firstRecord(deps, replica));
     await kv.commit({ expect: [absent(key)], put: [{ key, value }] }, options);
   }
   const own = records.get(bucket.sites.self);

@@ -31,28 +31,28 @@ type Call = ProgressOptions & { readonly bucket: ReplicatedBucket; readonly site
 const versionsPerList = 1_000;
 const bytesPerAnswer = MiB;
 
-export function serveVerification(parts: BlockParts): PeerMethod[] {
-  const { kv, clock } = parts.context;
+export function serveVerification(deps: BlockParts): PeerMethod[] {
+  const { kv, clock } = deps.context;
   const serving = <Q extends BucketRequest, A>(
     question: Question<Q, A>,
     answer: (request: NoInfer<Q>, call: Call) => Promise<NoInfer<A>>,
   ) =>
     answeringLong(clock, question, async (request, peer, options) => {
       const { signal } = options;
-      const bucket = await findAgreed(parts, request, peer, { signal });
+      const bucket = await findAgreed(deps, request, peer, { signal });
       // A home that is still taking over may lack changes that its replicas have.
       if (question.name !== runVerification.name) requireHome(bucket);
-      const local = new LocalCopy(parts, bucket.id, { signal });
+      const local = new LocalCopy(deps, bucket.id, { signal });
       const result = await answer(request, { ...options, bucket, site: peer.name, local });
       await findUnchanged(kv, bucket, { signal });
       return result;
     });
   return [
     serving(runVerification, ({ repair }, { bucket, signal, onProgress }) =>
-      verifyOwnCopy(parts, bucket, { repair, signal, onProgress }),
+      verifyOwnCopy(deps, bucket, { repair, signal, onProgress }),
     ),
     serving(reportVerification, async (outcome, { bucket, site, signal }) => {
-      await storeResult(parts, bucket, { ...outcome, replica: site }, { signal });
+      await storeResult(deps, bucket, { ...outcome, replica: site }, { signal });
       return {};
     }),
     serving(compareRanges, async ({ ranges }, { local }) => {
@@ -81,7 +81,7 @@ export function serveVerification(parts: BlockParts): PeerMethod[] {
     serving(restoreVersion, async ({ version }, { bucket, site, local, signal }) => {
       const { record } = await local.inspect(version);
       if (record !== undefined && !compareRecords(version, record).includes('content'))
-        await restoreBlocks(await runBeside({ parts, bucket, site }, { signal }), record, version);
+        await restoreBlocks(await runBeside({ deps, bucket, site }, { signal }), record, version);
       return {};
     }),
   ];

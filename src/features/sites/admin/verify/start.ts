@@ -18,20 +18,20 @@ export const loadVerification = once(async () => ({
   ...(await import('./serve.ts')),
 }));
 
-export function verificationMethods(parts: BlockParts): PeerMethod[] {
+export function verificationMethods(deps: BlockParts): PeerMethod[] {
   return methodNames.map((name) => ({
     name,
     async *answer(peer, request, options) {
-      const method = (await loadVerification()).serveVerification(parts).find((each) => each.name === name);
+      const method = (await loadVerification()).serveVerification(deps).find((each) => each.name === name);
       yield* present(method, `the method ${name}`).answer(peer, request, options);
     },
   }));
 }
 
 /** Verifies each replica in this site whose period has ended. A scheduled verification never repairs. */
-export async function verifyWhatIsDue(parts: BlockParts, options: ProgressOptions): Promise<void> {
-  for (const bucket of await parts.context.buckets.where(isReplicated, options)) {
-    if (!parts.isCoordinator() || !(await keepSchedule(parts, bucket, options))) continue;
-    await (await loadVerification()).verifyOwnCopy(parts, bucket, { ...options, repair: false, isScheduled: true });
+export async function verifyWhatIsDue(deps: BlockParts, options: ProgressOptions): Promise<void> {
+  for (const bucket of await deps.context.buckets.where(isReplicated, options)) {
+    if (!deps.isCoordinator() || !(await keepSchedule(deps, bucket, options))) continue;
+    await (await loadVerification()).verifyOwnCopy(deps, bucket, { ...options, repair: false, isScheduled: true });
   }
 }

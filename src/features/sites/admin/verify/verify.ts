@@ -39,10 +39,10 @@ const progressMs = 1_000;
 const nothing = { versions: 0, found: 0, repaired: 0, differences: [] };
 
 /** See `Replication.verify`. */
-export async function* verifySites(parts: BlockParts, request: VerifyRequest, options: CallOptions) {
-  const { clock } = parts.context;
+export async function* verifySites(deps: BlockParts, request: VerifyRequest, options: CallOptions) {
+  const { clock } = deps.context;
   const { repair = false } = request;
-  for (const { bucket, replica } of await chooseReplicas(parts, request, options)) {
+  for (const { bucket, replica } of await chooseReplicas(deps, request, options)) {
     const { home, self } = bucket.sites;
     const names = { bucket: bucket.name, home, replica };
     let versions = 0;
@@ -52,8 +52,8 @@ export async function* verifySites(parts: BlockParts, request: VerifyRequest, op
     const call = { ...options, onProgress };
     const running =
       replica === self
-        ? verifyOwnCopy(parts, bucket, { ...call, repair })
-        : askLong({ parts, bucket, site: replica }, runVerification, { repair }, call);
+        ? verifyOwnCopy(deps, bucket, { ...call, repair })
+        : askLong({ deps, bucket, site: replica }, runVerification, { repair }, call);
     const ended = running.catch(() => undefined);
     do yield { ...names, state: 'running', ...nothing, versions } satisfies Verification;
     while (!(await settlesWithin(ended, progressMs, { clock, ...options })));
@@ -97,43 +97,43 @@ function explain(error: unknown, { signal }: CallOptions): string {
   return `${message.charAt(0).toUpperCase()}${message.slice(1)}.${advice}`;
 }
 
-type Other = Partner & { readonly parts: BlockParts };
+type Other = Partner & { readonly deps: BlockParts };
 
 /** Starts a run that fetches blocks from the partner and changes the bucket while the link keeps running. */
-export function runBeside({ parts, bucket, site: source }: Other, options: CallOptions): Promise<LinkRun> {
-  const candidates = new Candidates(parts.context, bucket.id);
+export function runBeside({ deps, bucket, site: source }: Other, options: CallOptions): Promise<LinkRun> {
+  const candidates = new Candidates(deps.context, bucket.id);
   const own = { smallMemory: newSmallMemory(), candidates, onProgress: () => undefined };
-  return LinkRun.beside({ ...parts, ...own, bucket, source }, options);
+  return LinkRun.beside({ ...deps, ...own, bucket, source }, options);
 }
 
 /** Compares this replica with its home, and stores the result in both sites. A failure is part of the result. */
-export async function verifyOwnCopy(parts: BlockParts, bucket: ReplicatedBucket, options: VerifyOptions) {
+export async function verifyOwnCopy(deps: BlockParts, bucket: ReplicatedBucket, options: VerifyOptions) {
   const call = { signal: options.signal };
   const { self: replica, home: site } = bucket.sites;
-  const home = { parts, bucket, site };
+  const home = { deps, bucket, site };
   const tally = new Tally();
   const error = await compare(home, tally, options).catch((thrown: unknown) => explain(thrown, call));
   const outcome = { ...tally.outcome(), error };
   const { differences: _, ...counts } = outcome;
-  await storeResult(parts, bucket, { ...counts, replica }, call);
+  await storeResult(deps, bucket, { ...counts, replica }, call);
   const level = error === undefined && counts.found === 0 ? 'info' : 'warn';
-  parts.log[level]('A verification against the home has ended.', { bucket: bucket.name, home: site, ...counts });
+  deps.log[level]('A verification against the home has ended.', { bucket: bucket.name, home: site, ...counts });
   await askLong(home, reportVerification, counts, call).catch(throwIfBug);
   return outcome;
 }
 
 async function compare(home: Other, tally: Tally, options: VerifyOptions): Promise<undefined> {
-  const { parts, bucket } = home;
+  const { deps, bucket } = home;
   const { repair, isScheduled = false, signal, onProgress } = options;
   // The first call fails at once if the home is unreachable or too old.
   await askLong(home, compareRanges, { ranges: [] }, { signal });
   const comparison = new Comparison(await runBeside(home, { signal }));
   await comparison.settle();
-  const position = isScheduled ? await openPosition(parts, bucket, { signal }) : undefined;
+  const position = isScheduled ? await openPosition(deps, bucket, { signal }) : undefined;
   await verifySettings(comparison, tally, repair);
   const foundInSettings = tally.outcome().found;
   if (position?.start !== undefined) tally.continueFrom(position.start);
-  using job = parts.jobs?.show({
+  using job = deps.jobs?.show({
     kind: 'site-verify',
     bucket: bucket.name,
     unit: 'records',

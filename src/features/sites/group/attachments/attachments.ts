@@ -25,10 +25,10 @@ import { isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../../store/catalog/stored.ts';
 import { isSiteFailure, type PeerMethod, type Peers } from '../../peers.ts';
 import type { ForcedOptions } from '../../replication.ts';
-import type { GroupParts } from '../parts.ts';
+import type { GroupDependencies } from '../parts.ts';
 import { pollPeers } from '../revocations.ts';
 import { peersOf, removedError } from '../site-list.ts';
-import { askForRecord, askToHandOver, type ExchangeParts, learnFrom, serveAttachments } from './exchange.ts';
+import { askForRecord, askToHandOver, type ExchangeDependencies, learnFrom, serveAttachments } from './exchange.ts';
 import { AttachmentRecords } from './records.ts';
 import { isNewer, isRemoved, movedTo, withoutFormerSite } from './versions.ts';
 
@@ -46,8 +46,8 @@ export type Attachment = {
   readonly formerSite?: string | undefined;
 };
 
-type Parts = Pick<
-  GroupParts,
+type Dependencies = Pick<
+  GroupDependencies,
   'kv' | 'clock' | 'random' | 'log' | 'runner' | 'dataKey' | 'account' | 'isCoordinator'
 > & {
   readonly peers: Peers;
@@ -68,7 +68,7 @@ const maxAttempts = 5;
 
 export class Attachments {
   readonly methods: readonly PeerMethod[];
-  readonly #parts: Parts & ExchangeParts;
+  readonly #deps: Dependencies & ExchangeDependencies;
   readonly #records: AttachmentRecords;
   readonly #stopping = new AbortController();
   readonly #started = Promise.withResolvers<void>();
@@ -80,14 +80,14 @@ export class Attachments {
   #targets: TargetChecks | undefined;
   #job: BackgroundJob | undefined;
 
-  constructor(parts: Parts) {
-    this.#records = new AttachmentRecords(parts.kv, parts.clock);
-    this.#parts = { ...parts, records: this.#records };
-    this.methods = serveAttachments(this.#parts);
+  constructor(deps: Dependencies) {
+    this.#records = new AttachmentRecords(deps.kv, deps.clock);
+    this.#deps = { ...deps, records: this.#records };
+    this.methods = serveAttachments(this.#deps);
   }
 
   start(): void {
-    const { clock, runner, isCoordinator } = this.#parts;
+    const { clock, runner, isCoordinator } = this.#deps;
     let isFirst = true;
     const round: Round = async ({ signal }) => {
       if (isFirst) {
@@ -123,13 +123,13 @@ export class Attachments {
 
   /** Asks these sites for the latest moves. A site that fails is left out. */
   async learnFrom(sites: Iterable<string>, options: CallOptions): Promise<void> {
-    using limit = deadline(this.#parts.clock, hostingSiteWaitMs, 'The exchange of targets and edges', options);
-    await Promise.all([...sites].map((site) => learnFrom(this.#parts, site, limit).catch(throwIfBug)));
+    using limit = deadline(this.#deps.clock, hostingSiteWaitMs, 'The exchange of targets and edges', options);
+    await Promise.all([...sites].map((site) => learnFrom(this.#deps, site, limit).catch(throwIfBug)));
   }
 
   /** Waits up to ten seconds until all sites know that an edge was removed. Resolves with the names of the rest. */
   async findUnconfirmed(id: string, options: CallOptions): Promise<string[]> {
-    const { clock, peers } = this.#parts;
+    const { clock, peers } = this.#deps;
     const group = await this.#records.readGroup(options);
     // No other site can know of an edge that was never shared.
     if (group === undefined || !(await this.#records.readShared(options)).some((each) => each.id === id)) return [];
@@ -163,8 +163,8 @@ export class Attachments {
    * third site has taken the attachment since it was listed.
    */
   async take(item: Attachment, options: ForcedOptions = {}): Promise<void> {
-    const targetId = newId<string>(this.#parts.random);
-    const learn = (call: CallOptions) => learnFrom(this.#parts, item.site, call).then(() => true);
+    const targetId = newId<string>(this.#deps.random);
+    const learn = (call: CallOptions) => learnFrom(this.#deps, item.site, call).then(() => true);
     const before = await this.#find(item, options);
     if (before === undefined || before.hostingSite.id === before.group.self) return;
     for (let attempts = 0; attempts < maxAttempts; attempts++) {
@@ -181,7 +181,7 @@ export class Attachments {
       const obstacle = (await this.#findObstacle(found, options)) ?? (await this.#tryPlace('prepare', moved, options));
       if (obstacle !== undefined)
         throw new CopysetError('precondition_failed', `This site cannot take ${item.kind} ${item.name}. ${obstacle}`);
-      const to = { peers: this.#parts.peers, site: hostingSite.name };
+      const to = { peers: this.#deps.peers, site: hostingSite.name };
       const request = { id: record.id, changedAtMs: record.changedAtMs, targetId };
       const handOver = (call: CallOptions) => askToHandOver(to, request, call);
       // If the hosting site has changed the definition, the next attempt checks the new one.
@@ -203,7 +203,7 @@ export class Attachments {
         `Site ${hostingSite.name} has ${kind} ${name}; run the command there`,
       );
     const change = (record?: AttachmentRecord) =>
-      record?.hostingSite === group.self ? withoutFormerSite(record, this.#parts.clock.wallMs()) : record;
+      record?.hostingSite === group.self ? withoutFormerSite(record, this.#deps.clock.wallMs()) : record;
     await this.#records.change(id, change, options);
   }
 
@@ -220,7 +220,7 @@ export class Attachments {
     const self = selfOf(group).name;
     for (const each of buckets) {
       // A bucket that only has the same name may belong to another team.
-      const bucket = (await readRecord(this.#parts.kv, bucketCodec, bucketKey(each), options))?.record;
+      const bucket = (await readRecord(this.#deps.kv, bucketCodec, bucketKey(each), options))?.record;
       const isShared = bucket !== undefined && isReplicated(bucket) && sitesOf(bucket.sites).includes(hostingSite.name);
       if (!isShared || bucket.id !== (record.target?.bucketId ?? bucket.id))
         return `Site ${self} has no copy of bucket ${each}`;
@@ -235,7 +235,7 @@ export class Attachments {
   async #tryPlace(step: keyof TargetChecks, { target }: AttachmentRecord, options: CallOptions) {
     if (target === undefined) return undefined;
     if (this.#targets === undefined) throw new CopysetError('not_serving', 'The site is starting');
-    using limit = deadline(this.#parts.clock, placeWaitMs, 'The check of the target', options);
+    using limit = deadline(this.#deps.clock, placeWaitMs, 'The check of the target', options);
     try {
       await raceAbort(this.#targets[step](target, limit), limit.signal);
       return undefined;
@@ -248,7 +248,7 @@ export class Attachments {
 
   /** Calls the hosting site. If it is down, the call rejects, or resolves with undefined if `force` is set. */
   async #callHostingSite<T>(item: Attachment, call: (options: CallOptions) => Promise<T>, options: ForcedOptions) {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const { kind, name, site } = item;
     const downAtMs = this.#downAtMs.get(site) ?? Number.NEGATIVE_INFINITY;
     if (options.force === true && clock.monotonicMs() - downAtMs < downForMs) return undefined;
@@ -289,7 +289,7 @@ export class Attachments {
   async #exchange(site: string): Promise<void> {
     const { signal } = this.#stopping;
     try {
-      await learnFrom(this.#parts, site, { signal });
+      await learnFrom(this.#deps, site, { signal });
       this.#downAtMs.delete(site);
       this.#failures.delete(site);
     } catch (error) {

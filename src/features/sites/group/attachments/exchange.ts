@@ -27,7 +27,7 @@ import { type AttachmentRecord, attachmentCodec } from '../../../../store/catalo
 import { selfOf } from '../../../../store/catalog/records/group.ts';
 import { answering, ask, type Peer, type PeerMethod, type Peers } from '../../peers.ts';
 import { idOfCaller } from '../pair-keys.ts';
-import type { GroupParts } from '../parts.ts';
+import type { GroupDependencies } from '../parts.ts';
 import { type AttachmentRecords, belongsTo } from './records.ts';
 import { isNewer, isRemoved, movedTo } from './versions.ts';
 
@@ -62,35 +62,35 @@ export const handingOver = {
 
 const recordsPerPage = 200;
 
-export type ExchangeParts = Pick<GroupParts, 'random' | 'log' | 'dataKey' | 'account'> & {
+export type ExchangeDependencies = Pick<GroupDependencies, 'random' | 'log' | 'dataKey' | 'account'> & {
   readonly peers: Peers;
   readonly records: AttachmentRecords;
 };
 
-export function serveAttachments(parts: ExchangeParts): PeerMethod[] {
+export function serveAttachments(deps: ExchangeDependencies): PeerMethod[] {
   const list = answering(listing, async ({ digest, after = '' }, _, options) => {
-    const all = await parts.records.readShared(options);
+    const all = await deps.records.readShared(options);
     const rest = equalBytes(digest, digestOf(all)) ? [] : all.filter((record) => record.id > after);
     const page = rest.slice(0, recordsPerPage);
     const next = rest.length > page.length ? page.at(-1)?.id : undefined;
-    return { page: page.flatMap((record) => toSent(parts, record)), next };
+    return { page: page.flatMap((record) => toSent(deps, record)), next };
   });
   const handOver = answering(handingOver, async (request, peer, options) => ({
-    isHandedOver: await handOverTo(parts, peer, request, options),
+    isHandedOver: await handOverTo(deps, peer, request, options),
   }));
   return [list, handOver];
 }
 
 /** Stores the records of which the site has a newer version. */
-export async function learnFrom(parts: ExchangeParts, site: string, options: CallOptions): Promise<void> {
-  const { peers, records } = parts;
+export async function learnFrom(deps: ExchangeDependencies, site: string, options: CallOptions): Promise<void> {
+  const { peers, records } = deps;
   const shared = await records.readShared(options);
   const digest = digestOf(shared);
   const known = new Map(shared.map((record) => [record.id, record]));
   let after: string | undefined;
   do {
     const { page, next } = await ask({ peers, site }, listing, { digest, after }, options);
-    for (const sent of page) if (isNewer(sent.record, known.get(sent.record.id))) await store(parts, sent, options);
+    for (const sent of page) if (isNewer(sent.record, known.get(sent.record.id))) await store(deps, sent, options);
     after = next;
   } while (after !== undefined);
 }
@@ -122,7 +122,7 @@ export async function askToHandOver(
 }
 
 async function handOverTo(
-  { records }: ExchangeParts,
+  { records }: ExchangeDependencies,
   peer: Peer,
   { id, changedAtMs, targetId }: RecordOf<typeof handOverFields>,
   options: CallOptions,
@@ -139,11 +139,15 @@ async function handOverTo(
   return (await records.change(id, change, options))?.hostingSite === caller;
 }
 
-async function store(parts: ExchangeParts, { record: sent, secret = '' }: Sent, options: CallOptions): Promise<void> {
-  const { records, random, log } = parts;
+async function store(
+  deps: ExchangeDependencies,
+  { record: sent, secret = '' }: Sent,
+  options: CallOptions,
+): Promise<void> {
+  const { records, random, log } = deps;
   const group = await records.readGroup(options);
   if (group === undefined || !belongsTo(group, sent)) return;
-  const edge = sent.edge && { ...sent.edge, encryptedSecret: boxOf(parts).encrypt(sent.id, secret, random) };
+  const edge = sent.edge && { ...sent.edge, encryptedSecret: boxOf(deps).encrypt(sent.id, secret, random) };
   const record = { ...sent, edge };
   let replaced: AttachmentRecord | undefined;
   const keepNewer = (current: AttachmentRecord | undefined) => {
@@ -164,16 +168,16 @@ async function store(parts: ExchangeParts, { record: sent, secret = '' }: Sent, 
 }
 
 /** Returns the record as it is sent. An edge is left out if its secret was encrypted with a root key that is lost. */
-function toSent(parts: ExchangeParts, record: AttachmentRecord): Sent[] {
+function toSent(deps: ExchangeDependencies, record: AttachmentRecord): Sent[] {
   const { edge } = record;
   if (edge === undefined) return [{ record }];
-  const box = boxOf(parts);
+  const box = boxOf(deps);
   if (!box.canDecrypt(edge.id, edge.encryptedSecret)) return [];
   const secret = box.decrypt(edge.id, edge.encryptedSecret);
   return [{ record: { ...record, edge: { ...edge, encryptedSecret: new Uint8Array() } }, secret }];
 }
 
-function boxOf({ dataKey, account }: ExchangeParts): SecretBox {
+function boxOf({ dataKey, account }: ExchangeDependencies): SecretBox {
   return new SecretBox({ dataKey, rootSecret: account.current.key.secretAccessKey });
 }
 

@@ -13,14 +13,14 @@ import { blockSecretOf, callsPerConnection, encodeBlockCall, maxUnansweredFrames
 import { keyRefused, type Route, splitAddress } from './dial.ts';
 import { decodeError, handshakeMs, stallMs } from './protocol.ts';
 
-export type LineParts = {
+export type LineDependencies = {
   readonly site: string;
   readonly clock: Clock;
   readonly threads: BlockThreads;
   readonly memory: BlockMemory;
 };
 
-type LineOptions = LineParts & {
+type LineOptions = LineDependencies & {
   readonly address: string;
   readonly route: Route;
   readonly isSmall: boolean;

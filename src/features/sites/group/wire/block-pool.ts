@@ -7,7 +7,7 @@ import { raceAbort, throwIfAborted } from '../../../../base/async/abort.ts';
 import { equalBytes } from '../../../../base/bytes.ts';
 import { settlesWithin } from '../../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
-import { BlockLine, type BlockRequest, type LineParts } from './block-line.ts';
+import { BlockLine, type BlockRequest, type LineDependencies } from './block-line.ts';
 import { dialError, headStartMs, type Route } from './dial.ts';
 import { handshakeMs } from './protocol.ts';
 
@@ -22,7 +22,7 @@ const maxAttempts = 4;
 const avoidMs = 5000;
 
 export class BlockPool {
-  readonly #parts: LineParts;
+  readonly #deps: LineDependencies;
   /** The connection that has had no new call for the longest time comes first. */
   readonly #lines = new Set<BlockLine>();
   readonly #avoidUntilMs = new Map<string, number>();
@@ -31,9 +31,9 @@ export class BlockPool {
   #calls = 0;
   #closed: CopysetError | undefined;
 
-  constructor(route: Route, parts: LineParts) {
+  constructor(route: Route, deps: LineDependencies) {
     this.#route = route;
-    this.#parts = parts;
+    this.#deps = deps;
   }
 
   /** Stops using the connections that the route no longer describes. */
@@ -46,7 +46,7 @@ export class BlockPool {
   }
 
   async call(asked: BlockRequest): Promise<Uint8Array> {
-    if (this.#calls >= maxCalls) throw new CopysetError('busy', `Too many calls wait for site ${this.#parts.site}`);
+    if (this.#calls >= maxCalls) throw new CopysetError('busy', `Too many calls wait for site ${this.#deps.site}`);
     this.#calls += 1;
     try {
       for (let attempt = 1; ; attempt++) {
@@ -66,7 +66,7 @@ export class BlockPool {
 
   /** Resolves with an error if the call may succeed on another connection. */
   async #attempt(asked: BlockRequest, { isRepeat }: { readonly isRepeat: boolean }) {
-    const { site } = this.#parts;
+    const { site } = this.#deps;
     const { signal, isSmall = false } = asked;
     if (!this.#lines.values().some(isUsable)) await raceAbort(this.#reach(isSmall), signal);
     throwIfAborted(signal);
@@ -95,7 +95,7 @@ export class BlockPool {
   }
 
   async #dialRepeatedly(isSmall: boolean): Promise<void> {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const beganMs = clock.monotonicMs();
     for (let attempt = 1; ; attempt++) {
       const error = await this.#dialAll(isSmall);
@@ -107,7 +107,7 @@ export class BlockPool {
 
   /** Tries all addresses at once, and the fallbacks after a head start. Resolves with an error if none answers. */
   async #dialAll(isSmall: boolean): Promise<CopysetError | undefined> {
-    const { site, clock } = this.#parts;
+    const { site, clock } = this.#deps;
     const beganMs = clock.monotonicMs();
     const dial = (address: string) => (this.#linesTo(address)[0] ?? this.#open(address, isSmall)).opened;
     const route = this.#route;
@@ -139,7 +139,7 @@ export class BlockPool {
 
   /** Returns the best of the addresses that have an open connection, and tries the others for later calls. */
   #bestAddresses(isSmall: boolean): readonly string[] {
-    const nowMs = this.#parts.clock.monotonicMs();
+    const nowMs = this.#deps.clock.monotonicMs();
     const own = this.#ownAddresses();
     const fit = own.filter((address) => (this.#avoidUntilMs.get(address) ?? nowMs) <= nowMs);
     const open = [...new Set([...this.#lines].filter(isUsable).map(({ address }) => address))];
@@ -166,13 +166,13 @@ export class BlockPool {
       this.#lines.delete(line);
       if (failure !== undefined) this.#avoid(address);
     };
-    const line: BlockLine = new BlockLine({ ...this.#parts, address, route: this.#route, isSmall, onClose });
+    const line: BlockLine = new BlockLine({ ...this.#deps, address, route: this.#route, isSmall, onClose });
     this.#lines.add(line);
     return line;
   }
 
   #avoid(address: string): void {
-    this.#avoidUntilMs.set(address, this.#parts.clock.monotonicMs() + avoidMs);
+    this.#avoidUntilMs.set(address, this.#deps.clock.monotonicMs() + avoidMs);
   }
 
   #ownAddresses(): readonly string[] {

@@ -83,8 +83,8 @@ export function connectToPeers(options: PeerClientOptions): PeerClient {
       throwIfAborted(callOptions.signal);
       checkLength(method, request, maxEdgeRequestBytes);
       const route = routeTo(site);
-      const parts = { site, clock, threads: blockThreads, memory: blockMemory };
-      const pool = getOrCreate(blockPools, site, () => new BlockPool(route, parts));
+      const deps = { site, clock, threads: blockThreads, memory: blockMemory };
+      const pool = getOrCreate(blockPools, site, () => new BlockPool(route, deps));
       pool.follow(route);
       return await pool.call({ ...callOptions, method, request });
     },

@@ -16,16 +16,16 @@ const sweepPauseMsPerBucket = 60;
 type SeenContact = { readonly contactMs: number | undefined; readonly seenAtMs: number };
 
 export class BucketLogTrimmer {
-  readonly #parts: SiteParts;
+  readonly #deps: SiteParts;
   #sweptAtMs = Number.NEGATIVE_INFINITY;
   #contacts = new Map<string, SeenContact>();
 
-  constructor(parts: SiteParts) {
-    this.#parts = parts;
+  constructor(deps: SiteParts) {
+    this.#deps = deps;
   }
 
   async round(call: CallOptions): Promise<void> {
-    const { context, log, limits, wallMs, isSpaceNeeded } = this.#parts;
+    const { context, log, limits, wallMs, isSpaceNeeded } = this.#deps;
     const { kv, clock, stamps } = context;
     const buckets = await context.buckets.where(isReplicated, call);
     const isSweep = clock.monotonicMs() - this.#sweptAtMs >= sweepPauseMsPerBucket * buckets.length;
@@ -57,7 +57,7 @@ export class BucketLogTrimmer {
   }
 
   async #readLogs({ withEmpty }: { readonly withEmpty: boolean }, call: CallOptions): Promise<SourceState[]> {
-    const { context, writer } = this.#parts;
+    const { context, writer } = this.#deps;
     const generation = (await writer.catchUp(call))?.generation;
     const buckets = await context.buckets.where(hasLog, call);
     const heads = await readAllHeads(context.kv, call);
@@ -69,7 +69,7 @@ export class BucketLogTrimmer {
       // The log is opened even if no replica has asked for it, because it counts the pending changes.
       const head = isOpen ? stored : (await writer.open(bucket.id, call)).head;
       const reports = await readLinkReports(context.kv, bucket, call);
-      await forgetReplacedSites(this.#parts, [...reports.values()], call);
+      await forgetReplacedSites(this.#deps, [...reports.values()], call);
       logs.push({ bucket, head, reports });
     }
     return logs;
@@ -80,11 +80,11 @@ export class BucketLogTrimmer {
  * Deletes the reports of sites that were rebuilt. Such a site has a new number, and has none of the changes that its
  * predecessor reported. The group is read after the reports, so that the new site's first report is not deleted.
  */
-async function forgetReplacedSites(parts: SiteParts, reports: readonly Stored<LinkReport>[], call: CallOptions) {
-  const sites = (await parts.readGroup(call))?.sites ?? [];
+async function forgetReplacedSites(deps: SiteParts, reports: readonly Stored<LinkReport>[], call: CallOptions) {
+  const sites = (await deps.readGroup(call))?.sites ?? [];
   for (const report of reports) {
     const { site, siteNumber } = report.record;
     if (siteNumber > 0 && sites.some(({ name, number }) => name === site && number !== siteNumber))
-      await parts.context.kv.commit({ expect: [unchanged(report)], delete: [report.key] }, call);
+      await deps.context.kv.commit({ expect: [unchanged(report)], delete: [report.key] }, call);
   }
 }

@@ -18,18 +18,18 @@ import { reachMs } from '../../roles/catch-up.ts';
 const maxWaitingParts = 1_024;
 
 export class Announcer {
-  readonly #parts: SiteParts;
+  readonly #deps: SiteParts;
   /** Each bucket has at most one running call to a replica. The parts that come meanwhile wait here for the next. */
   readonly #waiting = new Map<string, AnnouncedPart[]>();
   readonly #running = new InFlight();
 
-  constructor(parts: SiteParts) {
-    this.#parts = parts;
+  constructor(deps: SiteParts) {
+    this.#deps = deps;
   }
 
   /** Call this when the part has been committed. */
   add(path: UploadPath, { number, bytes }: PartInfo): void {
-    const { limits, log } = this.#parts;
+    const { limits, log } = this.#deps;
     if (bytes <= limits.maxBytesAfterCommit) return;
     const ended = this.#announce(path, number).catch(throwIfBug);
     this.#running.track(ended).catch((error: unknown) => log.error('Cannot announce a part.', { error }));
@@ -41,14 +41,14 @@ export class Announcer {
   }
 
   async #announce(path: UploadPath, number: number): Promise<void> {
-    const parts = this.#parts;
-    const call = { signal: parts.stopping };
-    const { record: bucket } = await findBucket(parts.context.kv, path.bucket, call);
+    const deps = this.#deps;
+    const call = { signal: deps.stopping };
+    const { record: bucket } = await findBucket(deps.context.kv, path.bucket, call);
     if (!isReplicated(bucket)) return;
-    const part = await readRecord(parts.context.kv, partCodec, partKey(path.id, number), call);
+    const part = await readRecord(deps.context.kv, partCodec, partKey(path.id, number), call);
     if (part === undefined) return;
     const announced = { ...dataOf(part.record), upload: path.id };
-    await Promise.all(readersOf(bucket.sites).map((site) => this.#send({ parts, bucket, site }, announced)));
+    await Promise.all(readersOf(bucket.sites).map((site) => this.#send({ deps, bucket, site }, announced)));
   }
 
   async #send(replica: Partner, part: AnnouncedPart): Promise<void> {
@@ -56,7 +56,7 @@ export class Announcer {
     const queue = this.#waiting.get(id);
     if (queue !== undefined) return void (queue.length < maxWaitingParts && queue.push(part));
     const waiting = [part];
-    const call = { signal: this.#parts.stopping, reachMs };
+    const call = { signal: this.#deps.stopping, reachMs };
     this.#waiting.set(id, waiting);
     try {
       while (waiting.length > 0) await askAbout(replica, announceParts, { parts: waiting.splice(0) }, call);

@@ -38,12 +38,12 @@ const sharePerBucket = 3 / 4;
 const sharePerTeam = 7 / 8;
 
 export class DataSender {
-  readonly #parts: SiteParts;
+  readonly #deps: SiteParts;
   readonly #calls = new Map<string, TeamSemaphore>();
   #wholeNumber: number | undefined;
 
-  constructor(parts: SiteParts) {
-    this.#parts = parts;
+  constructor(deps: SiteParts) {
+    this.#deps = deps;
   }
 
   /**
@@ -51,17 +51,17 @@ export class DataSender {
    * for each. Each node counts from a random start, so the equal parts of an upload hardly ever share a number.
    */
   nextWholeNumber(): number {
-    this.#wholeNumber = ((this.#wholeNumber ?? this.#parts.context.random.integer(partNumbers)) + 1) % partNumbers;
+    this.#wholeNumber = ((this.#wholeNumber ?? this.#deps.context.random.integer(partNumbers)) + 1) % partNumbers;
     return this.#wholeNumber;
   }
 
   /** Returns the standby to which this site sends the bucket's data first, if there is one. */
   standbyOf(bucket: BucketRecord): Partner | undefined {
-    const parts = this.#parts;
+    const deps = this.#deps;
     if (!isHome(bucket) || bucket.sites.hold === 'restored') return undefined;
     const { standby } = bucket.sites;
     if (standby === undefined || standby.state === 'behind') return undefined;
-    return { parts, bucket, site: standby.site };
+    return { deps, bucket, site: standby.site };
   }
 
   /**
@@ -83,7 +83,7 @@ export class DataSender {
       await attempt();
     } catch (error) {
       if (!hasProgress || !isCopysetError(error, 'site.unreachable')) throw error;
-      await patiently({ clock: this.#parts.context.clock, signal }, attempt);
+      await patiently({ clock: this.#deps.context.clock, signal }, attempt);
     }
   }
 
@@ -101,7 +101,7 @@ export class DataSender {
         });
       await untilDoneOrReleased(standby, attempt, options);
     };
-    return withCurrentRoles(this.#parts, name, ifStandby, options);
+    return withCurrentRoles(this.#deps, name, ifStandby, options);
   }
 
   async #ask(standby: Partner, data: Request, onInterrupted: () => void, options: CallOptions): Promise<void> {

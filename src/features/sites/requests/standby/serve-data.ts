@@ -10,10 +10,10 @@ import type { BucketRequest } from '../../protocol/messages.ts';
 import { findAgreed } from '../../roles/agree.ts';
 import { answeringLong } from '../../roles/long-calls.ts';
 
-export function serveData(parts: BlockParts): PeerMethod[] {
-  const { intakes, context } = parts;
+export function serveData(deps: BlockParts): PeerMethod[] {
+  const { intakes, context } = deps;
   const findBucket = async (request: BucketRequest, peer: Peer, options: CallOptions) => {
-    const bucket = await findAgreed(parts, request, peer, options);
+    const bucket = await findAgreed(deps, request, peer, options);
     if (sourcesOf(bucket.sites).includes(peer.name)) return bucket;
     const message = `Site ${bucket.sites.self} takes no data for bucket ${bucket.name} from site ${peer.name}`;
     throw new CopysetError('site.refused', message);

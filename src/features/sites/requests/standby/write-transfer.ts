@@ -21,7 +21,7 @@ type Sending = { readonly bytes: number; readonly stored: Promise<void> };
 
 /** Dispose of the transfer when its write has ended. */
 export class WriteTransfer implements StandbyTransfer, Disposable {
-  readonly #parts: SiteParts;
+  readonly #deps: SiteParts;
   readonly #sender: DataSender;
   readonly #path: ObjectPath;
   /** The field is set when the first early part is sent. `abort` cancels the unfinished parts when the write ends. */
@@ -33,14 +33,14 @@ export class WriteTransfer implements StandbyTransfer, Disposable {
   #waitedMs = 0;
   #waitsSinceMs: number | undefined;
 
-  constructor(parts: SiteParts, sender: DataSender, path: ObjectPath) {
-    this.#parts = parts;
+  constructor(deps: SiteParts, sender: DataSender, path: ObjectPath) {
+    this.#deps = deps;
     this.#sender = sender;
     this.#path = path;
   }
 
   async pace(block: PendingBlock, options: CallOptions): Promise<void> {
-    const { kv, clock } = this.#parts.context;
+    const { kv, clock } = this.#deps.context;
     const { record: bucket } = await findBucket(kv, this.#path.bucket, options);
     if (this.#sender.standbyOf(bucket) === undefined) return;
     this.#gathered.push(block);
@@ -56,7 +56,7 @@ export class WriteTransfer implements StandbyTransfer, Disposable {
   }
 
   async finish(content: SizedContent, options: CallOptions): Promise<void> {
-    if (content.bytes > this.#parts.limits.maxBytesAfterCommit) await this.finishPart(content, options);
+    if (content.bytes > this.#deps.limits.maxBytesAfterCommit) await this.finishPart(content, options);
   }
 
   async finishPart(content: SizedContent, options: CallOptions): Promise<void> {
@@ -68,7 +68,7 @@ export class WriteTransfer implements StandbyTransfer, Disposable {
   }
 
   waitedMs(): number {
-    const nowMs = this.#parts.context.clock.monotonicMs();
+    const nowMs = this.#deps.context.clock.monotonicMs();
     return this.#waitedMs + nowMs - (this.#waitsSinceMs ?? nowMs);
   }
 
@@ -96,7 +96,7 @@ export class WriteTransfer implements StandbyTransfer, Disposable {
   }
 
   async #waiting(work: () => Promise<void>): Promise<void> {
-    this.#waitsSinceMs = this.#parts.context.clock.monotonicMs();
+    this.#waitsSinceMs = this.#deps.context.clock.monotonicMs();
     try {
       await work();
     } finally {

@@ -41,20 +41,16 @@ type Announcement = ReturnType<typeof announceBucket.request.decode>;
 type Outcome = ReturnType<typeof announceBucket.answer.decode>['outcome'];
 
 /** Tells the partner of a new bucket. The active site goes on `alone` if the partner keeps failing. */
-export function announce(
-  parts: SiteParts,
-  { site, ...request }: Announcement & { site: string },
-  options: CallOptions,
-) {
+export function announce(deps: SiteParts, { site, ...request }: Announcement & { site: string }, options: CallOptions) {
   const tell = async (call: CallOptions) => {
     // The partner may still have an earlier bucket of that name.
-    const notes = await readNotes(parts, site, call);
-    if (notes.some(({ name }) => name === request.bucket.name)) await syncNames(parts, site, call);
-    const { outcome } = await ask({ peers: parts.peers, site }, announceBucket, request, { ...call, reachMs });
+    const notes = await readNotes(deps, site, call);
+    if (notes.some(({ name }) => name === request.bucket.name)) await syncNames(deps, site, call);
+    const { outcome } = await ask({ peers: deps.peers, site }, announceBucket, request, { ...call, reachMs });
     if (outcome === 'taken' && notes.length > 0) throw unsettled(request.bucket.name);
     return outcome;
   };
-  return tellOrRelease(parts, { site, tell, mayGoAlone: true }, options);
+  return tellOrRelease(deps, { site, tell, mayGoAlone: true }, options);
 }
 
 /**
@@ -62,37 +58,37 @@ export function announce(
  * request that has created it and the role keeper may both call this.
  */
 export async function confirmBucket(
-  parts: SiteParts,
+  deps: SiteParts,
   found: ReplicatedBucket,
   options: CallOptions,
 ): Promise<BucketRecord | Exclude<Outcome, 'accepted'>> {
   const site = found.sites.standby?.site ?? '';
   for (;;) {
     // The bucket is read after the position. If it is still unconfirmed, it is therefore empty at that position.
-    const { end: start } = (await parts.writer.open(found.id, options)).head.record;
-    const bucket = (await findSame(parts.context.kv, found, options))?.record as ReplicatedBucket | undefined;
+    const { end: start } = (await deps.writer.open(found.id, options)).head.record;
+    const bucket = (await findSame(deps.context.kv, found, options))?.record as ReplicatedBucket | undefined;
     if (bucket === undefined) throw unsettled(found.name);
     if (bucket.sites.isUnconfirmed !== true) return bucket;
-    const term = (await readPair(parts, options))?.sets.record.term ?? 0;
-    const outcome = await announce(parts, { site, bucket, term, start }, options);
+    const term = (await readPair(deps, options))?.sets.record.term ?? 0;
+    const outcome = await announce(deps, { site, bucket, term, start }, options);
     if (outcome === 'taken' || outcome === 'superseded') {
-      if (await dropUnconfirmed(parts, bucket, options)) return outcome;
+      if (await dropUnconfirmed(deps, bucket, options)) return outcome;
       continue;
     }
     const plan = async (own: BucketSites) => {
       if (own.isUnconfirmed !== true) return undefined;
-      return outcome === 'alone' ? planAlone(parts, bucket, options) : planConfirmed(parts, bucket, start, options);
+      return outcome === 'alone' ? planAlone(deps, bucket, options) : planConfirmed(deps, bucket, start, options);
     };
     try {
-      return await changeSites(parts, bucket, plan, options);
+      return await changeSites(deps, bucket, plan, options);
     } catch (error) {
       if (!haveRolesChanged(error)) throw error;
     }
   }
 }
 
-async function planAlone(parts: SiteParts, { name, sites }: ReplicatedBucket, options: CallOptions) {
-  const fence = whenAlone(await readPair(parts, options));
+async function planAlone(deps: SiteParts, { name, sites }: ReplicatedBucket, options: CallOptions) {
+  const fence = whenAlone(await readPair(deps, options));
   if (fence === undefined) throw rolesChanged(name);
   const standby = sites.standby && ({ ...sites.standby, state: 'behind' } as const);
   const changeCount = sites.changeCount + 1;
@@ -100,20 +96,20 @@ async function planAlone(parts: SiteParts, { name, sites }: ReplicatedBucket, op
 }
 
 /** The standby gets a report, which keeps the log from being trimmed before its link has asked for it. */
-async function planConfirmed(parts: SiteParts, bucket: ReplicatedBucket, applied: LogPosition, options: CallOptions) {
+async function planConfirmed(deps: SiteParts, bucket: ReplicatedBucket, applied: LogPosition, options: CallOptions) {
   const { id, sites } = bucket;
   const site = sites.standby?.site ?? '';
   const key = linkReportKey(id, { from: sites.self, to: site });
-  const contactMs = Math.floor(parts.wallMs());
+  const contactMs = Math.floor(deps.wallMs());
   const value = linkReportCodec.encode({ ...noReport, site, siteNumber: 0, isScanning: false, applied, contactMs });
-  const hasReported = (await parts.context.kv.get(key, options)) !== undefined;
+  const hasReported = (await deps.context.kv.get(key, options)) !== undefined;
   const also = hasReported ? {} : { expect: [absent(key)], put: [{ key, value }] };
   return { sites: { ...sites, isUnconfirmed: undefined }, also };
 }
 
 /** Resolves with false if the bucket has been confirmed meanwhile. Nothing is kept, because it never existed. */
-async function dropUnconfirmed(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<boolean> {
-  const { kv } = parts.context;
+async function dropUnconfirmed(deps: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<boolean> {
+  const { kv } = deps.context;
   const attempt = async () => {
     const stored = await findSame(kv, bucket, options);
     if (stored?.record.sites?.isUnconfirmed !== true) return { commit: {}, value: stored === undefined };
@@ -121,15 +117,15 @@ async function dropUnconfirmed(parts: SiteParts, bucket: BucketRecord, options: 
     return { commit: { expect: [unchanged(stored), ...expect], put, delete: [stored.key, ...keys] }, value: true };
   };
   const isDropped = await transact(kv, attempt, options);
-  parts.onNewRoles();
+  deps.onNewRoles();
   return isDropped;
 }
 
-export function serveAnnouncements(parts: SiteParts): PeerMethod {
+export function serveAnnouncements(deps: SiteParts): PeerMethod {
   return answering(announceBucket, async (request, peer, options) => {
     checkBucketName(request.bucket.name);
     for (;;) {
-      const outcome = await tryAccepting(parts, peer.name, request, options);
+      const outcome = await tryAccepting(deps, peer.name, request, options);
       if (outcome !== undefined) return { outcome };
     }
   });
@@ -137,16 +133,16 @@ export function serveAnnouncements(parts: SiteParts): PeerMethod {
 
 /** Resolves with undefined if the commit has met another change. */
 async function tryAccepting(
-  parts: SiteParts,
+  deps: SiteParts,
   from: string,
   request: Announcement,
   options: CallOptions,
 ): Promise<Outcome | undefined> {
-  const { kv } = parts.context;
+  const { kv } = deps.context;
   const { bucket, term, start } = request;
   // The pair is read first. Once its term has passed, no copy can appear after the read of the name.
-  const pair = await readPair(parts, options);
-  const existing = await readName(parts, bucket.name, options);
+  const pair = await readPair(deps, options);
+  const existing = await readName(deps, bucket.name, options);
   if (existing?.id === bucket.id) return 'accepted';
   if (pair?.partner !== from) return 'superseded';
   const { record } = pair.sets;
@@ -160,8 +156,8 @@ async function tryAccepting(
   if (existing !== undefined && placeholder === undefined) return 'taken';
   try {
     if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
-    if (start === undefined) return await reserve(parts, pair, bucket, options);
-    await addCopy(parts, pair, { bucket, start, placeholder }, options);
+    if (start === undefined) return await reserve(deps, pair, bucket, options);
+    await addCopy(deps, pair, { bucket, start, placeholder }, options);
     return 'accepted';
   } catch (error) {
     if (isCopysetError(error, 'already_exists', 'conflict', 'not_empty', 'not_found')) return undefined;
@@ -181,15 +177,15 @@ type Birth = {
   readonly placeholder?: BucketRecord | undefined;
 };
 
-async function addCopy(parts: SiteParts, { partner, sets }: Pair, birth: Birth, options: CallOptions): Promise<void> {
-  const { kv, random } = parts.context;
+async function addCopy(deps: SiteParts, { partner, sets }: Pair, birth: Birth, options: CallOptions): Promise<void> {
+  const { kv, random } = deps.context;
   const { bucket, start, placeholder } = birth;
-  const { self } = (await sidesWith(parts, partner, options)).group;
+  const { self } = (await sidesWith(deps, partner, options)).group;
   if (bucket.sites?.home !== partner || bucket.sites.standby?.site !== self.name)
     throw new CopysetError('site.refused', `Site ${partner} announced a bucket whose standby is not ${self.name}`);
   const sites = { ...onlyRoles(bucket.sites), self: self.name, selfNumber: self.number };
   const link = linkCodec.encode({ token: newId<string>(random), applied: start, appliedOfNext: 0 });
   const also = { expect: [sets.unchanged], put: [{ key: linkKey(bucket.id, partner), value: link }] };
-  await addBucket(kv, { ...(await copyOf(parts, bucket, placeholder, options)), sites }, { ...options, also });
-  parts.onNewRoles();
+  await addBucket(kv, { ...(await copyOf(deps, bucket, placeholder, options)), sites }, { ...options, also });
+  deps.onNewRoles();
 }

@@ -27,13 +27,13 @@ import { reachMs } from '../catch-up.ts';
 import { type Pair, readPair, sidesWith } from '../sets/records.ts';
 import { announce, confirmBucket } from './confirm-bucket.ts';
 import { lookUpName, requestBucket } from './messages.ts';
-import { type NameParts, needsSite, notActive, proveOrAsk, requireActive, whenAlone } from './partner.ts';
+import { type NameDependencies, needsSite, notActive, proveOrAsk, requireActive, whenAlone } from './partner.ts';
 import { fetchCopy, needsNoProof, readName, settling } from './read-names.ts';
 import { hasReservationsOf, nameIsElsewhere } from './reservations.ts';
 import { syncNames } from './sync.ts';
 
 /** Creations contend for the same few records, so a burst of them would delay the standby until it is released. */
-const placesOf = memoize<NameParts['leases'], Semaphore>(() => new Semaphore('creations of buckets', 8, 1_000));
+const placesOf = memoize<NameDependencies['leases'], Semaphore>(() => new Semaphore('creations of buckets', 8, 1_000));
 
 type Request = ReturnType<typeof requestBucket.request.decode>;
 
@@ -46,39 +46,43 @@ export type Creation = Request & {
  * Creates the bucket, and resolves with its home's record. In a pair, it gets another id. Rejects with `already_exists`
  * if this site can serve a bucket of that name.
  */
-export async function createBucket(parts: NameParts, creation: Creation, options: CallOptions): Promise<BucketRecord> {
+export async function createBucket(
+  deps: NameDependencies,
+  creation: Creation,
+  options: CallOptions,
+): Promise<BucketRecord> {
   const { bucket, staysHere } = creation;
   const { name } = bucket;
-  const partner = (await parts.readGroup(options))?.partner;
-  const own = partner === undefined ? undefined : await readName(parts, name, options);
+  const partner = (await deps.readGroup(options))?.partner;
+  const own = partner === undefined ? undefined : await readName(deps, name, options);
   // A site serves the buckets outside the sets even while it is cut off.
   if (own !== undefined && needsNoProof(own, partner ?? '')) throw bucketExists(name);
-  for (const pause = settling(parts, options); ; await pause(name)) {
+  for (const pause = settling(deps, options); ; await pause(name)) {
     const asking = { question: lookUpName, request: { name }, needsActive: true };
-    const { pair, answer } = await proveOrAsk(parts, asking, options);
+    const { pair, answer } = await proveOrAsk(deps, asking, options);
     if (pair === undefined) {
-      await addBucket(parts.context.kv, bucket, { ...options, isLimited: staysHere !== true });
+      await addBucket(deps.context.kv, bucket, { ...options, isLimited: staysHere !== true });
       return bucket;
     }
     if (answer?.isOnlyThere === true) throw nameIsElsewhere(name, pair.partner);
     const created =
       answer === undefined
-        ? await tryCreating(parts, pair, creation, options)
-        : await askActive(parts, { site: pair.partner, existing: answer.bucket }, creation, options);
+        ? await tryCreating(deps, pair, creation, options)
+        : await askActive(deps, { site: pair.partner, existing: answer.bucket }, creation, options);
     if (created !== undefined) return created;
   }
 }
 
 /** Resolves with undefined if nothing was created, and the caller must try again. */
 async function askActive(
-  parts: NameParts,
+  deps: NameDependencies,
   { site, existing }: { readonly site: string; readonly existing: BucketRecord | undefined },
   { staysHere, ...request }: Creation,
   options: CallOptions,
 ): Promise<BucketRecord | undefined> {
   const { name } = request.bucket;
   if (existing !== undefined) {
-    if (await fetchCopy(parts, existing, site, options)) throw bucketExists(name);
+    if (await fetchCopy(deps, existing, site, options)) throw bucketExists(name);
     return undefined;
   }
   if (staysHere === true) {
@@ -86,8 +90,8 @@ async function askActive(
     throw new CopysetError('precondition_failed', problem);
   }
   try {
-    const { bucket } = await ask({ peers: parts.peers, site }, requestBucket, request, { ...options, reachMs });
-    await fetchCopy(parts, bucket, site, options);
+    const { bucket } = await ask({ peers: deps.peers, site }, requestBucket, request, { ...options, reachMs });
+    await fetchCopy(deps, bucket, site, options);
     return bucket;
   } catch (error) {
     if (isCopysetError(error, 'already_exists') || (isCopysetError(error) && error.details.reason === notActive.reason))
@@ -97,14 +101,14 @@ async function askActive(
   }
 }
 
-export function serveCreations(parts: NameParts): PeerMethod {
+export function serveCreations(deps: NameDependencies): PeerMethod {
   return answering(requestBucket, async (request, peer, options) => {
     const { name } = request.bucket;
     checkBucketName(name);
-    const bucket = await copyOf(parts, request.bucket, undefined, options);
-    for (const pause = settling(parts, options); ; await pause(name)) {
-      const pair = await requireActive(parts, peer.name, options);
-      const created = await tryCreating(parts, pair, { ...request, bucket, isForPartner: true }, options);
+    const bucket = await copyOf(deps, request.bucket, undefined, options);
+    for (const pause = settling(deps, options); ; await pause(name)) {
+      const pair = await requireActive(deps, peer.name, options);
+      const created = await tryCreating(deps, pair, { ...request, bucket, isForPartner: true }, options);
       if (created !== undefined) return { bucket: created };
     }
   });
@@ -112,44 +116,44 @@ export function serveCreations(parts: NameParts): PeerMethod {
 
 /** Runs at the active site, which has proof. Resolves with undefined if nothing was created. */
 async function tryCreating(
-  parts: NameParts,
+  deps: NameDependencies,
   pair: Pair,
   creation: Creation & { readonly isForPartner?: boolean },
   options: CallOptions,
 ): Promise<BucketRecord | undefined> {
-  const { context, limits } = parts;
+  const { context, limits } = deps;
   const bucket = { ...creation.bucket, id: newId<BucketId>(context.random) };
-  const existing = await readName(parts, bucket.name, options);
+  const existing = await readName(deps, bucket.name, options);
   if (existing !== undefined && isUnsettled(existing)) return undefined;
   if (existing !== undefined) throw bucketExists(bucket.name);
-  await requireUnreserved(parts, pair.partner, bucket.name, options);
+  await requireUnreserved(deps, pair.partner, bucket.name, options);
   const hasRoom = (await context.buckets.where(isReplicated, options)).length < limits.maxBuckets;
   if (!hasRoom && creation.isForPartner === true) {
     const problem = `The pair replicates ${limits.maxBuckets} buckets, which is the limit`;
     const advice = 'Delete one, or create an unprotected bucket in the active site';
     throw new CopysetError('request.too_large', `${problem}. ${advice}`, { details: { reason: 'buckets' } });
   }
-  using _place = await placesOf(parts.leases).acquire(1, options);
+  using _place = await placesOf(deps.leases).acquire(1, options);
   // The record of the sets changes every second, and the commit expects it.
-  const now = await readPair(parts, options);
+  const now = await readPair(deps, options);
   if (now?.isActive !== true || now.sets.record.term !== pair.sets.record.term) return undefined;
   return hasRoom && creation.staysHere !== true
-    ? await createProtected(parts, now, { ...creation, bucket }, options)
-    : await createLocal(parts, now, { ...creation, bucket }, options);
+    ? await createProtected(deps, now, { ...creation, bucket }, options)
+    : await createLocal(deps, now, { ...creation, bucket }, options);
 }
 
 /** The partner may have deleted its bucket since it last sent its names, or may never have sent them. */
-async function requireUnreserved(parts: NameParts, partner: string, name: string, options: CallOptions) {
-  const { kv } = parts.context;
+async function requireUnreserved(deps: NameDependencies, partner: string, name: string, options: CallOptions) {
+  const { kv } = deps.context;
   const isReserved = async () => (await kv.get(reservationKey(name), options)) !== undefined;
   if (!(await isReserved()) && (await hasReservationsOf(kv, partner, options))) return;
-  await syncNames(parts, partner, options).catch(ignorePassing);
+  await syncNames(deps, partner, options).catch(ignorePassing);
   if (await isReserved()) throw nameIsElsewhere(name, partner);
 }
 
-async function createProtected(parts: NameParts, pair: Pair, creation: Creation, options: CallOptions) {
+async function createProtected(deps: NameDependencies, pair: Pair, creation: Creation, options: CallOptions) {
   const { partner } = pair;
-  const { self } = (await sidesWith(parts, partner, options)).group;
+  const { self } = (await sidesWith(deps, partner, options)).group;
   const isAlone = whenAlone(pair) !== undefined;
   const sites = {
     self: self.name,
@@ -158,7 +162,7 @@ async function createProtected(parts: NameParts, pair: Pair, creation: Creation,
     replicas: [partner],
     epoch: 0,
     changeCount: 1,
-    lineage: newId<string>(parts.context.random),
+    lineage: newId<string>(deps.context.random),
     standby: { site: partner, state: isAlone ? 'behind' : 'ready' },
     failsOverAutomatically: true,
     movesToActive: true,
@@ -169,30 +173,30 @@ async function createProtected(parts: NameParts, pair: Pair, creation: Creation,
     isUnconfirmed: !isAlone || undefined,
   } as const;
   const bucket = { ...creation.bucket, isFromOption: undefined, sites };
-  if (!(await tryAdding(parts, pair, { ...creation, bucket }, options))) return undefined;
+  if (!(await tryAdding(deps, pair, { ...creation, bucket }, options))) return undefined;
   if (isAlone) {
-    parts.onNewRoles();
+    deps.onNewRoles();
     return bucket;
   }
-  const outcome = await confirmBucket(parts, bucket, options);
+  const outcome = await confirmBucket(deps, bucket, options);
   if (outcome === 'taken') throw nameIsElsewhere(bucket.name, partner);
   return outcome === 'superseded' ? undefined : outcome;
 }
 
-async function createLocal(parts: NameParts, pair: Pair, creation: Creation, options: CallOptions) {
+async function createLocal(deps: NameDependencies, pair: Pair, creation: Creation, options: CallOptions) {
   const { partner } = pair;
   const bucket = { ...creation.bucket, isFromOption: undefined };
-  const outcome = await announce(parts, { site: partner, bucket, term: pair.sets.record.term }, options);
+  const outcome = await announce(deps, { site: partner, bucket, term: pair.sets.record.term }, options);
   if (outcome === 'taken') throw nameIsElsewhere(bucket.name, partner);
-  const now = await readPair(parts, options);
+  const now = await readPair(deps, options);
   if (outcome === 'superseded' || now === undefined || !haveSameTerm(now.sets.record, pair.sets.record))
     return undefined;
   if (outcome === 'alone' && whenAlone(now) === undefined) return undefined;
-  return (await tryAdding(parts, now, { ...creation, bucket }, options)) ? bucket : undefined;
+  return (await tryAdding(deps, now, { ...creation, bucket }, options)) ? bucket : undefined;
 }
 
 /** Resolves with false if the record of the sets has changed, or if the name is no longer free. */
-async function tryAdding({ context }: NameParts, { sets }: Pair, creation: Creation, options: CallOptions) {
+async function tryAdding({ context }: NameDependencies, { sets }: Pair, creation: Creation, options: CallOptions) {
   const { bucket, staysHere } = creation;
   const also = { expect: [sets.unchanged, absent(reservationKey(bucket.name))] };
   try {

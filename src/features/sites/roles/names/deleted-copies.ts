@@ -32,7 +32,7 @@ const perCommit = { versions: 10, bytes: 256 * KiB };
  * Makes the copy unusable, and resolves with false if the note does not apply to it. A copy that an operator has made
  * independent, or the home in a forced failover, may have writes that the deleting site never saw. It stays.
  */
-export async function condemnCopy(parts: SiteParts, note: DeletionNote, options: CallOptions): Promise<boolean> {
+export async function condemnCopy(deps: SiteParts, note: DeletionNote, options: CallOptions): Promise<boolean> {
   const applies = (bucket: BucketRecord | undefined): bucket is ReplicatedBucket =>
     bucket !== undefined &&
     isReplicated(bucket) &&
@@ -44,8 +44,8 @@ export async function condemnCopy(parts: SiteParts, note: DeletionNote, options:
     const { self, selfNumber } = bucket.sites;
     return { sites: { ...onlyRoles(note.roles), self, selfNumber, isIncomplete: true }, startsOver: true };
   };
-  if (!applies((await findSame(parts.context.kv, note, options))?.record)) return false;
-  return applies(await storeSites(parts, note, plan, options));
+  if (!applies((await findSame(deps.context.kv, note, options))?.record)) return false;
+  return applies(await storeSites(deps, note, plan, options));
 }
 
 /**
@@ -53,11 +53,11 @@ export async function condemnCopy(parts: SiteParts, note: DeletionNote, options:
  * the monotonic time `endMs` has come first.
  */
 export async function removeCondemned(
-  parts: SiteParts,
+  deps: SiteParts,
   name: BucketName,
   { endMs, ...call }: CallOptions & { readonly endMs: number },
 ): Promise<boolean> {
-  const { kv, clock, stamps } = parts.context;
+  const { kv, clock, stamps } = deps.context;
   const removeSome = async () => {
     const found = await findSame(kv, name, call);
     if (found?.record.sites?.isDeleting !== true) return { commit: {}, value: 0 };
@@ -71,12 +71,12 @@ export async function removeCondemned(
     const plan = await planVersions(kv, stored.record, request, call);
     await recordKeyUse(kv, records, call);
     const effects = records.map((version) => ({ version, isRemoval: true }));
-    const kept = await planKeeping({ parts, bucket: stored.record, call }, effects);
+    const kept = await planKeeping({ deps, bucket: stored.record, call }, effects);
     const expect = [unchanged(stored), ...plan.expect, ...kept.expect];
     return { commit: { expect, put: [...plan.put, ...kept.put], delete: plan.delete }, value: versions.length };
   };
   while ((await transact(kv, removeSome, call)) > 0) if (clock.monotonicMs() > endMs) return false;
-  await removeCopy(parts, name, call);
+  await removeCopy(deps, name, call);
   return true;
 }
 
@@ -92,10 +92,10 @@ export async function findForgottenDeletion({ context }: SiteParts, { id, roles 
 }
 
 /** Leaves a note for `site` if that lists a bucket whose deletion it has forgotten. */
-export async function noteIfDeleted(parts: SiteParts, site: string, copy: Copy, options: CallOptions): Promise<void> {
-  const { kv } = parts.context;
+export async function noteIfDeleted(deps: SiteParts, site: string, copy: Copy, options: CallOptions): Promise<void> {
+  const { kv } = deps.context;
   const { name, id } = copy;
-  const last = await findForgottenDeletion(parts, copy, options);
+  const last = await findForgottenDeletion(deps, copy, options);
   if (last === undefined) return;
   // Only a replica's copy can be condemned, so a restored home must first lose its role.
   const failover = { inherited: undefined, survivors: [], ticket: '', isLossless: false };
@@ -110,11 +110,11 @@ export async function noteIfDeleted(parts: SiteParts, site: string, copy: Copy, 
  * gone, and its name in use again.
  */
 export async function removeCopy(
-  parts: SiteParts,
+  deps: SiteParts,
   bucket: BucketName,
   { also, ...options }: CallOptions & Pick<Deleting, 'also'>,
 ): Promise<void> {
-  const { kv, stamps } = parts.context;
+  const { kv, stamps } = deps.context;
   // The partner has reserved the name while the bucket was entering its set, and may not have withdrawn that yet.
   const reserved = await readRecord(kv, reservationCodec, reservationKey(bucket.name), options);
   if (reserved?.record.id === bucket.id)
@@ -123,5 +123,5 @@ export async function removeCopy(
   await removeBucket(kv, bucket.name, { ...options, deleting }).catch(async (error: unknown) => {
     if (!isCopysetError(error) || (await findSame(kv, bucket, options)) !== undefined) throw error;
   });
-  parts.onNewRoles();
+  deps.onNewRoles();
 }

@@ -13,7 +13,7 @@ import { type Leases, maxProofWaitMs, withoutProof } from '../sets/leases.ts';
 import { type Pair, readPair, sidesWith } from '../sets/records.ts';
 import { releaseSet } from '../sets/release.ts';
 
-export type NameParts = SiteParts & { readonly leases: Leases };
+export type NameDependencies = SiteParts & { readonly leases: Leases };
 
 /** A request waits this long for a failover, and for a bucket that is being created or deleted. */
 export const maxWaitMs = 20_000;
@@ -35,38 +35,38 @@ type Knowledge<A> =
  * active otherwise asks the active one. It waits through a failover, and then rejects with `site.unreachable`.
  */
 export async function proveOrAsk<Q, A>(
-  parts: NameParts,
+  deps: NameDependencies,
   { question, request, needsActive }: Asking<Q, A>,
   { signal }: CallOptions,
 ): Promise<Knowledge<A>> {
-  const { clock } = parts.context;
+  const { clock } = deps.context;
   const beganMs = clock.monotonicMs();
   let keysBefore: string | undefined;
   // Without proof, the request may have passed with a key that was revoked, so its client must send it again.
   const requireSameKeys = async (site: string) => {
-    if (keysBefore !== undefined && keysBefore !== (await parts.accessKeys?.readVersion({ signal })))
+    if (keysBefore !== undefined && keysBefore !== (await deps.accessKeys?.readVersion({ signal })))
       throw withoutProof(site);
   };
   for (;;) {
-    const pair = await readPair(parts, { signal });
+    const pair = await readPair(deps, { signal });
     if (pair === undefined) return { pair };
     const { partner: site, isActive } = pair;
     if (clock.monotonicMs() - beganMs >= (isActive ? maxProofWaitMs : maxWaitMs)) throw withoutProof(site);
-    const hasProof = await parts.leases.holds(site, 'names', { signal, waitMs: 0 });
-    if (!hasProof) keysBefore ??= await parts.accessKeys?.readVersion({ signal });
+    const hasProof = await deps.leases.holds(site, 'names', { signal, waitMs: 0 });
+    if (!hasProof) keysBefore ??= await deps.accessKeys?.readVersion({ signal });
     const isEnough = (now: Pair | undefined) => needsActive !== true || now?.isActive !== false;
     if (hasProof && isEnough(pair)) {
-      const now = await readPair(parts, { signal });
+      const now = await readPair(deps, { signal });
       await requireSameKeys(site);
       if (isEnough(now)) return { pair: now };
-    } else if (isActive || !(hasProof || (await refreshKeys(parts, site, { signal })))) {
-      await parts.leases.holds(site, 'names', { signal, waitMs: pauseMs });
+    } else if (isActive || !(hasProof || (await refreshKeys(deps, site, { signal })))) {
+      await deps.leases.holds(site, 'names', { signal, waitMs: pauseMs });
     } else {
       await requireSameKeys(site);
       try {
         using limit = deadline(clock, maxCallMs, `the answer of site ${site}`, { signal });
         const call = { signal: limit.signal, reachMs };
-        return { pair, answer: await ask({ peers: parts.peers, site }, question, request, call) };
+        return { pair, answer: await ask({ peers: deps.peers, site }, question, request, call) };
       } catch (error) {
         if (!isSiteFailure(error)) throw error;
       }
@@ -82,7 +82,7 @@ export async function refreshKeys({ accessKeys, context }: SiteParts, site: stri
 }
 
 /** Resolves with this site's pair if it is the active site of `site`, and has proof of that. */
-export async function requireActive({ leases }: NameParts, site: string, options: CallOptions): Promise<Pair> {
+export async function requireActive({ leases }: NameDependencies, site: string, options: CallOptions): Promise<Pair> {
   const pair = await leases.requireNames({ signal: options.signal, waitMs: reachMs });
   if (pair?.partner === site && pair.isActive) return pair;
   throw new CopysetError('site.not_home', `This site does not decide the names of site ${site}`, {
@@ -109,14 +109,14 @@ type Telling<T> = {
  * as a write does, and resolves with `alone`; see `whenAlone`. Otherwise a failure rejects with `site.unreachable`.
  */
 export async function tellOrRelease<T>(
-  parts: SiteParts,
+  deps: SiteParts,
   { site, tell, mayGoAlone }: Telling<T>,
   options: CallOptions,
 ): Promise<T | 'alone'> {
-  const { clock } = parts.context;
+  const { clock } = deps.context;
   let failingSinceMs: number | undefined;
   for (;;) {
-    const pair = await readPair(parts, options);
+    const pair = await readPair(deps, options);
     const decides = mayGoAlone && pair?.partner === site && pair.isActive;
     if (decides && whenAlone(pair) !== undefined) return 'alone';
     const beganMs = clock.monotonicMs();
@@ -130,15 +130,15 @@ export async function tellOrRelease<T>(
       if (!decides) throw needsSite(site, cause);
       const isReleasing = pair.sets.record.state === 'releasing';
       if (!isReleasing && clock.monotonicMs() - failingSinceMs < maxSilenceMs) await clock.sleep(pauseMs, options);
-      else if (!(await tryRelease(parts, site, options))) throw needsSite(site, cause);
+      else if (!(await tryRelease(deps, site, options))) throw needsSite(site, cause);
     }
   }
 }
 
 /** A site that cannot serve its set leaves it as it is, so that the standby can take over. */
-export async function tryRelease(parts: SiteParts, site: string, options: CallOptions): Promise<boolean> {
-  if ((await whyNotServing(await sidesWith(parts, site, options), options)) !== undefined) return false;
-  return (await releaseSet(parts, site, options).catch(throwIfBug)) !== undefined;
+export async function tryRelease(deps: SiteParts, site: string, options: CallOptions): Promise<boolean> {
+  if ((await whyNotServing(await sidesWith(deps, site, options), options)) !== undefined) return false;
+  return (await releaseSet(deps, site, options).catch(throwIfBug)) !== undefined;
 }
 
 export function needsSite(site: string, cause: unknown): CopysetError {

@@ -17,7 +17,7 @@ import { acceptOffer } from '../accept-offer.ts';
 import { ignorePassing } from '../agree.ts';
 import type { Pair } from '../sets/records.ts';
 import { listNames, lookUpName } from './messages.ts';
-import { maxWaitMs, type NameParts, proveOrAsk, requireActive, whenAlone } from './partner.ts';
+import { maxWaitMs, type NameDependencies, proveOrAsk, requireActive, whenAlone } from './partner.ts';
 import { nameIsElsewhere } from './reservations.ts';
 import { syncNames } from './sync.ts';
 
@@ -55,32 +55,32 @@ export function needsNoProof(bucket: BucketRecord, partner: string): boolean {
  * Creates this site's copy of a bucket that the partner has created alone, so that requests can be forwarded. Resolves
  * with whether this site has a copy.
  */
-export async function fetchCopy(parts: SiteParts, bucket: BucketRecord, partner: string, options: CallOptions) {
-  const own = await readName(parts, bucket.name, options);
+export async function fetchCopy(deps: SiteParts, bucket: BucketRecord, partner: string, options: CallOptions) {
+  const own = await readName(deps, bucket.name, options);
   if (own?.id === bucket.id) return true;
-  const self = (await parts.readGroup(options))?.self;
+  const self = (await deps.readGroup(options))?.self;
   // A standby that was awaited has had its copy, so the bucket may have been deleted since.
   if (self === undefined || bucket.sites?.home !== partner || bucket.sites.standby?.state !== 'behind') return false;
-  if (own !== undefined) await syncNames(parts, partner, options).catch(ignorePassing);
-  await acceptOffer(parts, { bucket, self, from: partner }, options).catch(ignorePassing);
-  return (await readName(parts, bucket.name, options))?.id === bucket.id;
+  if (own !== undefined) await syncNames(deps, partner, options).catch(ignorePassing);
+  await acceptOffer(deps, { bucket, self, from: partner }, options).catch(ignorePassing);
+  return (await readName(deps, bucket.name, options))?.id === bucket.id;
 }
 
 /** Rejects if the partner has a bucket of this name that stays there, so that no client takes it for missing. */
-export async function refuseIfReserved(parts: SiteParts, pair: Pair, name: string, options: CallOptions) {
-  const isReserved = async () => (await parts.context.kv.get(reservationKey(name), options)) !== undefined;
+export async function refuseIfReserved(deps: SiteParts, pair: Pair, name: string, options: CallOptions) {
+  const isReserved = async () => (await deps.context.kv.get(reservationKey(name), options)) !== undefined;
   if (!(await isReserved())) return;
-  if (whenAlone(pair) === undefined) await syncNames(parts, pair.partner, options).catch(ignorePassing);
+  if (whenAlone(pair) === undefined) await syncNames(deps, pair.partner, options).catch(ignorePassing);
   if (await isReserved()) throw nameIsElsewhere(name, pair.partner, 'site.not_home');
 }
 
 /** Lists the page, or resolves with undefined if this site is in no pair. */
-export async function listInPair(parts: NameParts, page: BucketPage, options: CallOptions) {
+export async function listInPair(deps: NameDependencies, page: BucketPage, options: CallOptions) {
   const { prefix, after, limit } = page;
   const request = { prefix, after, limit: Number.isFinite(limit) ? limit : undefined };
-  const reading = new PageReading(parts, page, options);
+  const reading = new PageReading(deps, page, options);
   for (;;) {
-    const { pair, answer } = await proveOrAsk(parts, { question: listNames, request }, options);
+    const { pair, answer } = await proveOrAsk(deps, { question: listNames, request }, options);
     if (pair === undefined) return undefined;
     if (answer === undefined) {
       const buckets = await reading.next();
@@ -88,7 +88,7 @@ export async function listInPair(parts: NameParts, page: BucketPage, options: Ca
       continue;
     }
     const isOwn = (bucket: BucketRecord) => isIn(page, bucket) && needsNoProof(bucket, pair.partner);
-    const own = (await parts.context.buckets.all(options)).filter(isOwn);
+    const own = (await deps.context.buckets.all(options)).filter(isOwn);
     const replicaOf = { home: pair.partner, isIncomplete: true, isWriter: false };
     const all: ListedBucket[] = [...answer.buckets.map((each) => ({ ...each, replicaOf })), ...own.map(listedBucket)];
     return [...new Map(all.map((each) => [each.name, each])).values()].sort(byName).slice(0, limit);
@@ -114,11 +114,11 @@ class PageReading {
   /** The buckets of the last read. One is unsettled only if its name was so in every read. */
   #known: Map<string, BucketRecord> | undefined;
 
-  constructor(parts: SiteParts, page: BucketPage, options: CallOptions) {
-    this.#read = async () => (await parts.context.buckets.all(options)).filter((bucket) => isIn(page, bucket));
-    this.#pause = settling(parts, options);
-    const endMs = parts.context.clock.monotonicMs() + maxDeletionMs;
-    this.#isLate = () => parts.context.clock.monotonicMs() >= endMs;
+  constructor(deps: SiteParts, page: BucketPage, options: CallOptions) {
+    this.#read = async () => (await deps.context.buckets.all(options)).filter((bucket) => isIn(page, bucket));
+    this.#pause = settling(deps, options);
+    const endMs = deps.context.clock.monotonicMs() + maxDeletionMs;
+    this.#isLate = () => deps.context.clock.monotonicMs() >= endMs;
   }
 
   /** Each call needs its own proof. Resolves with undefined after a pause if it must be called again. */
@@ -137,19 +137,19 @@ class PageReading {
   }
 }
 
-export function serveNameReads(parts: NameParts): PeerMethod[] {
+export function serveNameReads(deps: NameDependencies): PeerMethod[] {
   const lookUp = answering(lookUpName, async ({ name }, peer, options) => {
-    for (const pause = settling(parts, options); ; await pause(name)) {
-      await requireActive(parts, peer.name, options);
-      const bucket = await readName(parts, name, options);
+    for (const pause = settling(deps, options); ; await pause(name)) {
+      await requireActive(deps, peer.name, options);
+      const bucket = await readName(deps, name, options);
       if (bucket !== undefined && !isPaired(bucket, peer.name)) return { isOnlyThere: true };
       if (bucket === undefined || !isUnsettled(bucket)) return { bucket };
     }
   });
   const list = answering(listNames, async ({ limit = Number.POSITIVE_INFINITY, ...range }, peer, options) => {
-    const reading = new PageReading(parts, { ...range, limit, hidesRootOnly: true }, options);
+    const reading = new PageReading(deps, { ...range, limit, hidesRootOnly: true }, options);
     for (;;) {
-      await requireActive(parts, peer.name, options);
+      await requireActive(deps, peer.name, options);
       const buckets = (await reading.next())?.filter((bucket) => isPaired(bucket, peer.name));
       if (buckets) return { buckets: buckets.slice(0, limit).map(({ name, createdAtMs }) => ({ name, createdAtMs })) };
     }

@@ -36,11 +36,11 @@ export async function listOwnNames({ context }: SiteParts, partner: string, opti
 
 /** Replaces the reservations with the partner's list. */
 export async function storeReservations(
-  parts: SiteParts,
+  deps: SiteParts,
   { partner, listed }: { readonly partner: string; readonly listed: readonly Reservation[] },
   options: CallOptions,
 ): Promise<void> {
-  const { kv, stamps } = parts.context;
+  const { kv, stamps } = deps.context;
   const all = await Array.fromAsync(scanRecords(kv, reservationCodec, allReservations, options));
   const stored = new Map(all.map((each) => [each.record.name, each]));
   const added = listed.flatMap(({ name, id }) => {
@@ -58,7 +58,7 @@ export async function storeReservations(
     const value = reservingSiteCodec.encode({ site: partner });
     await kv.commit({ put: [{ key: reservingSiteKey, value }] }, options);
   }
-  for (const bucket of await findTwins(parts, options)) await keepOutsideSet(parts, bucket, options);
+  for (const bucket of await findTwins(deps, options)) await keepOutsideSet(deps, bucket, options);
 }
 
 /** Whether this site has ever received the partner's list. */
@@ -79,7 +79,7 @@ export async function findTwins({ context }: Pick<SiteParts, 'context'>, options
 }
 
 /** The standby can get no copy of a twin, which would keep the whole set from getting ready. */
-export async function keepOutsideSet(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
+export async function keepOutsideSet(deps: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
   if (!isHome(bucket)) return;
   const plan = (own: BucketSites) => {
     const isInTheWay =
@@ -87,7 +87,7 @@ export async function keepOutsideSet(parts: SiteParts, bucket: BucketRecord, opt
     if (!isInTheWay || (own.hold ?? own.isDeleting ?? own.isUnconfirmed) !== undefined) return undefined;
     return { sites: { ...own, isEntering: true, changeCount: own.changeCount + 1 } };
   };
-  if (plan(bucket.sites) !== undefined) await changeSites(parts, bucket, plan, options);
+  if (plan(bucket.sites) !== undefined) await changeSites(deps, bucket, plan, options);
 }
 
 /** Unlike `already_exists`, this error does not mean that the client can use the bucket here. */

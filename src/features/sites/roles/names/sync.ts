@@ -31,23 +31,23 @@ const maxCallMs = 20_000;
  * Exchanges the news with `site`. Resolves with true if neither site has a copy of a bucket that the other has deleted.
  * Otherwise it has made progress, and must be called again.
  */
-export async function syncNames(parts: SiteParts, site: string, options: CallOptions): Promise<boolean> {
-  using limit = deadline(parts.context.clock, maxCallMs, `the answer of site ${site}`, options);
+export async function syncNames(deps: SiteParts, site: string, options: CallOptions): Promise<boolean> {
+  using limit = deadline(deps.context.clock, maxCallMs, `the answer of site ${site}`, options);
   const call = { signal: limit.signal };
-  const own = await readNews(parts, site, call);
-  const theirs = await ask({ peers: parts.peers, site }, exchangeNames, own, { ...call, reachMs });
-  const removed = await hearNews(parts, site, theirs, call);
+  const own = await readNews(deps, site, call);
+  const theirs = await ask({ peers: deps.peers, site }, exchangeNames, own, { ...call, reachMs });
+  const removed = await hearNews(deps, site, theirs, call);
   const isDone = ({ deleted, hasMore }: News, gone: readonly BucketId[]) =>
     hasMore !== true && gone.length === deleted.length;
   if (removed.length > 0)
-    await ask({ peers: parts.peers, site }, exchangeNames, { deleted: [], removed }, { ...call, reachMs });
+    await ask({ peers: deps.peers, site }, exchangeNames, { deleted: [], removed }, { ...call, reachMs });
   return isDone(own, theirs.removed) && isDone(theirs, removed);
 }
 
-export function serveNameExchange(parts: SiteParts): PeerMethod {
+export function serveNameExchange(deps: SiteParts): PeerMethod {
   return answering(exchangeNames, async (news, peer, { signal }) => {
-    const removed = await hearNews(parts, peer.name, news, { signal });
-    return { ...(await readNews(parts, peer.name, { signal })), removed };
+    const removed = await hearNews(deps, peer.name, news, { signal });
+    return { ...(await readNews(deps, peer.name, { signal })), removed };
   });
 }
 
@@ -59,16 +59,16 @@ export async function readNotes({ context }: SiteParts, site: string, options: C
   return notes;
 }
 
-async function readNews(parts: SiteParts, site: string, options: CallOptions): Promise<News> {
-  const isPartner = (await parts.readGroup(options))?.partner === site;
-  const reserved = isPartner ? await listOwnNames(parts, site, options) : undefined;
-  const notes = await readNotes(parts, site, options);
+async function readNews(deps: SiteParts, site: string, options: CallOptions): Promise<News> {
+  const isPartner = (await deps.readGroup(options))?.partner === site;
+  const reserved = isPartner ? await listOwnNames(deps, site, options) : undefined;
+  const notes = await readNotes(deps, site, options);
   return { reserved, deleted: notes.slice(0, notesPerCall), removed: [], hasMore: notes.length > notesPerCall };
 }
 
 /** Resolves with the deleted buckets of which this site has no copy any more. */
-async function hearNews(parts: SiteParts, site: string, news: News, options: CallOptions): Promise<BucketId[]> {
-  const { kv, clock } = parts.context;
+async function hearNews(deps: SiteParts, site: string, news: News, options: CallOptions): Promise<BucketId[]> {
+  const { kv, clock } = deps.context;
   const { reserved, deleted } = news;
   if (deleted.some(({ roles }) => roles.home !== site || roles.isDeleting !== true))
     throw new CopysetError('site.refused', `Site ${site} reported the deletion of a bucket whose home it was not`);
@@ -78,11 +78,11 @@ async function hearNews(parts: SiteParts, site: string, news: News, options: Cal
   const condemned: DeletionNote[] = [];
   // All copies are condemned first, so that a large one does not keep the others in use.
   for (const note of deleted)
-    if (await condemnCopy(parts, note, options)) condemned.push(note);
+    if (await condemnCopy(deps, note, options)) condemned.push(note);
     else removed.push(note.id);
   const endMs = clock.monotonicMs() + maxRemovalMs;
-  for (const note of condemned) if (await removeCondemned(parts, note, { ...options, endMs })) removed.push(note.id);
-  if (reserved !== undefined && (await parts.readGroup(options))?.partner === site)
-    await storeReservations(parts, { partner: site, listed: reserved }, options);
+  for (const note of condemned) if (await removeCondemned(deps, note, { ...options, endMs })) removed.push(note.id);
+  if (reserved !== undefined && (await deps.readGroup(options))?.partner === site)
+    await storeReservations(deps, { partner: site, listed: reserved }, options);
   return removed;
 }

@@ -21,33 +21,33 @@ const maxSetupMs = 8_000;
 const pollMs = 250;
 
 /** See `Replication.activeSite`. */
-export async function activeSite(parts: SiteParts, options: CallOptions) {
-  const pair = await readPair(parts, options);
+export async function activeSite(deps: SiteParts, options: CallOptions) {
+  const pair = await readPair(deps, options);
   if (pair === undefined) return undefined;
-  const self = (await sidesWith(parts, pair.partner, options)).group.self.name;
+  const self = (await sidesWith(deps, pair.partner, options)).group.self.name;
   const [active, other] = pair.isActive ? [self, pair.partner] : [pair.partner, self];
   return { activeSite: active, formerActiveSite: pair.sets.record.isTemporary === true ? other : undefined };
 }
 
 /** See `Replication.awaitPair`. */
-export async function awaitPair(parts: SiteParts, options: CallOptions): Promise<void> {
-  const { clock } = parts.context;
-  parts.onNewRoles();
+export async function awaitPair(deps: SiteParts, options: CallOptions): Promise<void> {
+  const { clock } = deps.context;
+  deps.onNewRoles();
   for (const endMs = clock.monotonicMs() + maxSetupMs; clock.monotonicMs() < endMs;) {
-    const pair = await readPair(parts, options);
+    const pair = await readPair(deps, options);
     if (pair === undefined) return;
-    const answer = await exchangeSets(await sidesWith(parts, pair.partner, options), {}, options).catch(throwIfBug);
+    const answer = await exchangeSets(await sidesWith(deps, pair.partner, options), {}, options).catch(throwIfBug);
     if (answer === undefined || (answer.own.state === 'ready' && answer.theirs.state === 'ready')) return;
     await clock.sleep(pollMs, options);
   }
 }
 
 /** See `Replication.becomeActive`. */
-export async function becomeActive(parts: SiteParts, move: ActiveMove, options: CallOptions): Promise<void> {
-  const { clock } = parts.context;
+export async function becomeActive(deps: SiteParts, move: ActiveMove, options: CallOptions): Promise<void> {
+  const { clock } = deps.context;
   const endMs = clock.monotonicMs() + maxWaitMs;
-  for (let pair = await readPair(parts, options); pair !== undefined; pair = await readPair(parts, options)) {
-    const sides = await sidesWith(parts, pair.partner, options);
+  for (let pair = await readPair(deps, options); pair !== undefined; pair = await readPair(deps, options)) {
+    const sides = await sidesWith(deps, pair.partner, options);
     if (move === 'forced' && (await isSilent(sides, options))) {
       if (!pair.isActive) await seizeSet(sides, options);
       return await overruleSet(sides, options);
@@ -59,15 +59,15 @@ export async function becomeActive(parts: SiteParts, move: ActiveMove, options: 
     if (pair.isActive) return;
     if (clock.monotonicMs() >= endMs) throw notReady(pair.partner);
     const isTemporary = move !== 'for-good' && pair.sets.record.isTemporary !== true;
-    await ask({ peers: parts.peers, site: pair.partner }, requestActive, { isTemporary }, options);
+    await ask({ peers: deps.peers, site: pair.partner }, requestActive, { isTemporary }, options);
     const { own } = await exchangeSets(sides, {}, options);
     if (own.active !== sides.group.self.name) await clock.sleep(pollMs, options);
   }
 }
 
-export function serveActiveMoves(parts: SiteParts): PeerMethod {
+export function serveActiveMoves(deps: SiteParts): PeerMethod {
   return answering(requestActive, async ({ isTemporary }, { name: site }, options) => {
-    const sides = await sidesWith(parts, site, options);
+    const sides = await sidesWith(deps, site, options);
     const { group } = sides;
     const handOver = (own: SetsRecord) =>
       activeOf(group, site, own) === group.self.name &&

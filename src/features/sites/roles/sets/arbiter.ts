@@ -67,12 +67,12 @@ export type Entry = {
   readonly replace: (record: Omit<ArbiterRecord, 'nonce'>) => Promise<boolean>;
 };
 
-export async function readEntry({ parts, group }: Sides, set: SetName, options: CallOptions): Promise<Entry> {
-  const { value, replace } = await readValue(parts, `set/${group.id}/${set.home}/${set.standby}`, options);
+export async function readEntry({ deps, group }: Sides, set: SetName, options: CallOptions): Promise<Entry> {
+  const { value, replace } = await readValue(deps, `set/${group.id}/${set.home}/${set.standby}`, options);
   return {
     record: value && recordCodec.decode(value),
     value,
-    replace: (record) => replace(recordCodec.encode({ ...record, nonce: newId<string>(parts.context.random) })),
+    replace: (record) => replace(recordCodec.encode({ ...record, nonce: newId<string>(deps.context.random) })),
   };
 }
 

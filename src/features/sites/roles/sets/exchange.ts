@@ -36,10 +36,10 @@ type Request = { readonly count?: number; readonly after?: number; readonly isFo
 
 /** Resolves with the other site's answer, and with this site's record, which is read after that answer. */
 export async function exchangeSets(sides: Sides, request: Request, options: CallOptions) {
-  const { parts, site } = sides;
-  const { term, active, isTemporary } = (await readSets(parts.context.kv, site, options)).record;
-  using limit = deadline(parts.context.clock, reachMs, `the answer of site ${site}`, options);
-  const to = { peers: parts.peers, site };
+  const { deps, site } = sides;
+  const { term, active, isTemporary } = (await readSets(deps.context.kv, site, options)).record;
+  using limit = deadline(deps.context.clock, reachMs, `the answer of site ${site}`, options);
+  const to = { peers: deps.peers, site };
   const { sets: theirs, ...flags } = await ask(to, showSets, { ...request, term, active, isTemporary }, limit);
   const { record: own } = await changeSets(sides, (now) => laterTerm(sides, theirs, now), options);
   return { theirs, own, ...flags };
@@ -54,9 +54,9 @@ function laterTerm({ group }: Sides, heard: Term, own: Term): Term | undefined {
   return isLaterTerm(group, heard, own) ? { term, active, isTemporary } : undefined;
 }
 
-export function serveSets(parts: SiteParts): PeerMethod {
+export function serveSets(deps: SiteParts): PeerMethod {
   return answering(showSets, async (request, peer, options) => {
-    const sides = await sidesWith(parts, peer.name, options);
+    const sides = await sidesWith(deps, peer.name, options);
     const { count = 0, after = 0, isForFailover } = request;
     const plan = (own: SetsRecord) => {
       const term = laterTerm(sides, request, own);
@@ -72,25 +72,25 @@ export function serveSets(parts: SiteParts): PeerMethod {
 
 /** Says why this site cannot serve some bucket of its own set. It then counts as down for all of them. */
 export async function whyNotServing(sides: Sides, options: CallOptions): Promise<string | undefined> {
-  const members = await membersOf(sides.parts, ownSet(sides), options);
+  const members = await membersOf(sides.deps, ownSet(sides), options);
   const restored = members.find(({ sites }) => sites.hold === 'restored');
   if (restored !== undefined) return `bucket ${restored.name} was restored from an old copy in this site`;
-  return await whyUnfitForSome(sides.parts, members, options);
+  return await whyUnfitForSome(sides.deps, members, options);
 }
 
 /** Whether the other site's set has something to take over, and this site could serve all of it. */
 export async function wouldTakeOver(sides: Sides, own: SetsRecord, options: CallOptions): Promise<boolean> {
-  const { parts, group, site } = sides;
-  const members = await membersOf(parts, theirSet(sides), options);
+  const { deps, group, site } = sides;
+  const members = await membersOf(deps, theirSet(sides), options);
   if (members.length === 0 && activeOf(group, site, own) !== site) return false;
-  return members.every(isReady) && (await whyUnfitForSome(parts, members, options)) === undefined;
+  return members.every(isReady) && (await whyUnfitForSome(deps, members, options)) === undefined;
 }
 
-async function whyUnfitForSome(parts: SiteParts, buckets: readonly ReplicatedBucket[], options: CallOptions) {
-  if (buckets.length === 0 && parts.isCatalogReadOnly?.() === true) return 'the catalog is read-only';
+async function whyUnfitForSome(deps: SiteParts, buckets: readonly ReplicatedBucket[], options: CallOptions) {
+  if (buckets.length === 0 && deps.isCatalogReadOnly?.() === true) return 'the catalog is read-only';
   const placements = new Map(buckets.map((bucket) => [`${classOf(bucket)} ${bucket.writeQuorum}`, bucket]));
   for (const bucket of placements.values()) {
-    const problem = await whyUnfitFor(parts, bucket, options);
+    const problem = await whyUnfitFor(deps, bucket, options);
     if (problem !== undefined) return problem;
   }
   return undefined;

@@ -21,24 +21,23 @@ import { asActive, bucketsAtOnce, finishTakingOver, nextEpoch, takeOverSet } fro
  * while it was cut off, and it may have been restored. If the home releases a lost standby by itself, only the arbiter
  * rules that out.
  */
-export async function mayBeOutdated(parts: SiteParts, { sites }: ReplicatedBucket, options: CallOptions) {
+export async function mayBeOutdated(deps: SiteParts, { sites }: ReplicatedBucket, options: CallOptions) {
   const set = targetSetOf(sites);
   if (set === undefined) return false;
   if (sites.isEntering === true) return true;
-  const sides = await sidesWith(parts, set.home, options);
+  const sides = await sidesWith(deps, set.home, options);
   const entry = await readEntry(sides, set, options).catch(throwIfBug);
   if (entry === undefined) return releasesLostStandby(sites);
   // A third site, which asks before the standby takes over, does not know the standby's count.
-  const own = (await readSets(parts.context.kv, set.home, options)).record;
+  const own = (await readSets(deps.context.kv, set.home, options)).record;
   return !mayClaim(entry.record, set.standby === sites.self ? own : { ...own, heardCount: Number.POSITIVE_INFINITY });
 }
 
 /** At the home, resolves with the site that has taken over according to the arbiter, and with its epoch. */
-export async function findSuccessor(parts: SiteParts, { sites }: ReplicatedBucket, options: CallOptions) {
+export async function findSuccessor(deps: SiteParts, { sites }: ReplicatedBucket, options: CallOptions) {
   const set = setOf(sites);
   if (set?.home !== sites.self) return undefined;
-  const record = (await readEntry(await sidesWith(parts, set.standby, options), set, options).catch(throwIfBug))
-    ?.record;
+  const record = (await readEntry(await sidesWith(deps, set.standby, options), set, options).catch(throwIfBug))?.record;
   return isClaim(record) ? { site: set.standby, epoch: record?.epoch } : undefined;
 }
 
@@ -46,12 +45,12 @@ export async function findSuccessor(parts: SiteParts, { sites }: ReplicatedBucke
  * Rejects with `precondition_failed` if a forced failover of this bucket would leave the rest of its set in a site that
  * is down. Those buckets would be served nowhere, and only the plan for a whole site shows what they lose.
  */
-export async function refusePartOfSet(parts: SiteParts, { name, sites }: ReplicatedBucket, options: CallOptions) {
+export async function refusePartOfSet(deps: SiteParts, { name, sites }: ReplicatedBucket, options: CallOptions) {
   const set = setOf(sites);
-  if (set?.standby !== sites.self || (await membersOf(parts, set, options)).length < 2) return;
-  const sides = await sidesWith(parts, set.home, options);
+  if (set?.standby !== sites.self || (await membersOf(deps, set, options)).length < 2) return;
+  const sides = await sidesWith(deps, set.home, options);
   const entry = await readEntry(sides, set, options).catch(throwIfBug);
-  const own = (await readSets(parts.context.kv, set.home, options)).record;
+  const own = (await readSets(deps.context.kv, set.home, options)).record;
   if (mayClaim(entry?.record, own) || !(await isSilent(sides, options))) return;
   const problem = `Bucket ${name} fails over only together with the other buckets of site ${set.home}`;
   throw new CopysetError('precondition_failed', `${problem}. Run ${cmd`copyset failover --from ${set.home}`} instead`);
@@ -62,13 +61,13 @@ export async function refusePartOfSet(parts: SiteParts, { name, sites }: Replica
  * must raise the epochs. In a pair, this site becomes the active one if the other is down.
  */
 export async function seizeSet(sides: Sides, options: CallOptions): Promise<void> {
-  const { parts, group, site } = sides;
+  const { deps, group, site } = sides;
   for (;;) {
     const entry = await readEntry(sides, theirSet(sides), options).catch(throwIfBug);
-    const own = (await readSets(parts.context.kv, site, options)).record;
+    const own = (await readSets(deps.context.kv, site, options)).record;
     if (own.isTakingOver === true) return await finishTakingOver(sides, options);
     if (entry === undefined) break;
-    const hasReady = (await membersOf(parts, theirSet(sides), options)).some(isReady);
+    const hasReady = (await membersOf(deps, theirSet(sides), options)).some(isReady);
     if (mayClaim(entry.record, own) && (hasReady || activeOf(group, site, own) === site)) {
       if (await takeOverSet(sides, entry, own, options)) return;
       continue;
@@ -92,16 +91,16 @@ export async function seizeSet(sides: Sides, options: CallOptions): Promise<void
  * all buckets of the set get a higher epoch than it can have given them.
  */
 export async function overruleSet(sides: Sides, options: CallOptions): Promise<void> {
-  const { parts, site } = sides;
-  if ((await releaseSet(parts, site, options).catch(throwIfBug)) !== undefined) return;
+  const { deps, site } = sides;
+  if ((await releaseSet(deps, site, options).catch(throwIfBug)) !== undefined) return;
   for (;;) {
     const entry = await readEntry(sides, ownSet(sides), options).catch(throwIfBug);
     const lastEpoch = isClaim(entry?.record) ? entry?.record?.epoch : undefined;
-    const members = lastEpoch === undefined ? [] : await membersOf(parts, ownSet(sides), options);
+    const members = lastEpoch === undefined ? [] : await membersOf(deps, ownSet(sides), options);
     // A copy that was restored from an old one wins only if the operator names it.
     const taken = members.filter(({ sites }) => sites.epoch <= (lastEpoch ?? 0) && sites.hold === undefined);
     await mapBounded(taken, bucketsAtOnce, (bucket) =>
-      raiseEpoch(parts, bucket, { survivors: [], isLossless: false, lastEpoch }, options).catch(ignorePassing),
+      raiseEpoch(deps, bucket, { survivors: [], isLossless: false, lastEpoch }, options).catch(ignorePassing),
     );
     const disarm = (own: SetsRecord): Partial<SetsRecord> => {
       // The other site has begun a term with its claim.

@@ -20,14 +20,14 @@ import { changeSets, isReady, membersOf, ownSet, readSets, type Sides } from './
  * state, so what it has once, it keeps. Resolves with the name of a bucket that only the standby has, if there is one.
  */
 export async function getReady(sides: Sides, { count }: SetsRecord, options: CallOptions): Promise<string | undefined> {
-  const { parts, group, site } = sides;
-  if (!(await syncNames(parts, site, options))) return undefined;
-  const before = await membersOf(parts, ownSet(sides), options);
+  const { deps, group, site } = sides;
+  if (!(await syncNames(deps, site, options))) return undefined;
+  const before = await membersOf(deps, ownSet(sides), options);
   if (!before.every(isReady)) return undefined;
-  if ((await parts.keys.missingIn(site, options)) !== undefined) return undefined;
-  if (group.partner === site && (await parts.accessKeys?.hasGiven(site, options)) === false) return undefined;
+  if ((await deps.keys.missingIn(site, options)) !== undefined) return undefined;
+  if (group.partner === site && (await deps.accessKeys?.hasGiven(site, options)) === false) return undefined;
   const copies = await copiesIn(sides, before, options);
-  const after = new Map((await membersOf(parts, ownSet(sides), options)).map((bucket) => [bucket.id, bucket]));
+  const after = new Map((await membersOf(deps, ownSet(sides), options)).map((bucket) => [bucket.id, bucket]));
   // A bucket that is created or deleted meanwhile waits for the standby by itself.
   const isSettled = ({ id, sites }: ReplicatedBucket) =>
     after.has(id) && (sites.isDeleting ?? sites.isUnconfirmed) !== true;
@@ -40,8 +40,8 @@ export async function getReady(sides: Sides, { count }: SetsRecord, options: Cal
   if (stale !== undefined || !before.filter(isSettled).every(isThere)) return stale?.name;
   // A standby that was restored has the right roles, but not all writes.
   const confirm = (bucket: ReplicatedBucket) =>
-    confirmAt({ parts, bucket, site }, options).catch(async (error: unknown) => {
-      const now = (await findSame(parts.context.kv, bucket, options))?.record;
+    confirmAt({ deps, bucket, site }, options).catch(async (error: unknown) => {
+      const now = (await findSame(deps.context.kv, bucket, options))?.record;
       if (now !== undefined && now.sites?.isDeleting !== true) throw error;
     });
   await mapBounded(before.filter(isSettled), copiesAtOnce, confirm);
@@ -52,7 +52,7 @@ export async function getReady(sides: Sides, { count }: SetsRecord, options: Cal
   if (theirs.state === 'releasing' || isAhead(own, theirs)) return undefined;
   const isUnchanged = (now: SetsRecord) => now.state === 'arming' && now.count === count && haveSameTerm(now, own);
   const { record, replace } = await readEntry(sides, ownSet(sides), options);
-  const now = (await readSets(parts.context.kv, site, options)).record;
+  const now = (await readSets(deps.context.kv, site, options)).record;
   if (isUnchanged(now) && !isForeign(record, now) && (await replace({ state: 'ready', count })))
     await changeSets(sides, (latest) => isUnchanged(latest) && { state: 'ready' }, options);
   return undefined;
@@ -63,7 +63,7 @@ export async function getReady(sides: Sides, { count }: SetsRecord, options: Cal
  * after which it cannot use its claim. The home then learns of all that the standby has taken, and erases the claim.
  */
 export async function meet(sides: Sides, options: CallOptions): Promise<void> {
-  const { parts } = sides;
+  const { deps } = sides;
   // Without the arbiter, the set stays `releasing`, and the home gets its leases from the standby.
   const entry = await readEntry(sides, ownSet(sides), options).catch(throwIfBug);
   const first = await exchangeSets(sides, { isForFailover: true }, options);
@@ -74,18 +74,18 @@ export async function meet(sides: Sides, options: CallOptions): Promise<void> {
   const { theirs } = await exchangeSets(sides, { count }, options);
   if (theirs.heardCount !== count || theirs.isTakingOver === true) return;
   // No roles tell of a bucket that the standby has taken over and then deleted.
-  if (!(await syncNames(parts, sides.site, options))) return;
-  const members = await membersOf(parts, ownSet(sides), options);
+  if (!(await syncNames(deps, sides.site, options))) return;
+  const members = await membersOf(deps, ownSet(sides), options);
   const copies = await copiesIn(sides, members, options);
   const adopt = (bucket: ReplicatedBucket) =>
-    adoptNewerRoles(parts, bucket, copies.get(bucket.id)?.roles ?? bucket.sites, options);
+    adoptNewerRoles(deps, bucket, copies.get(bucket.id)?.roles ?? bucket.sites, options);
   await mapBounded(members, copiesAtOnce, adopt);
   const { isChanged } = await changeSets(sides, (now) => now.count < count && { state: 'releasing', count }, options);
   if (isChanged && entry?.record !== undefined) await entry.replace({ state: 'released', count });
 }
 
-async function copiesIn({ parts, site }: Sides, buckets: readonly ReplicatedBucket[], options: CallOptions) {
-  const copies = await askForCopies(parts, { site, buckets, listsAll: true }, options);
+async function copiesIn({ deps, site }: Sides, buckets: readonly ReplicatedBucket[], options: CallOptions) {
+  const copies = await askForCopies(deps, { site, buckets, listsAll: true }, options);
   if (copies === undefined) throw new CopysetError('site.unreachable', `Site ${site} does not list its buckets`);
   return new Map(copies.map((copy): [Copy['id'], Copy] => [copy.id, copy]));
 }

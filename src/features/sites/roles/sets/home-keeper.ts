@@ -25,14 +25,14 @@ export class HomeKeeper {
 
   /** Every node calls this, so that each can report a problem. Only the coordinator writes. */
   async heartbeat(sides: Sides, options: CallOptions): Promise<void> {
-    const { parts, site } = sides;
+    const { deps, site } = sides;
     try {
       const { record, replace } = await readEntry(sides, ownSet(sides), options);
-      const own = (await readSets(parts.context.kv, site, options)).record;
+      const own = (await readSets(deps.context.kv, site, options)).record;
       this.failure = undefined;
       this.foreign = isForeign(record, own) ? record : undefined;
       if (this.foreign !== undefined) return await stopGoingAlone(sides, own, options);
-      if (!parts.isCoordinator() || (await whyNotServing(sides, options)) !== undefined) return;
+      if (!deps.isCoordinator() || (await whyNotServing(sides, options)) !== undefined) return;
       const { state, count } = own;
       const next = state === 'ready' || state === 'released' ? { state, count } : record;
       if (next !== undefined) await replace(next);
@@ -44,9 +44,9 @@ export class HomeKeeper {
 
   /** The coordinator calls this once per heartbeat. Each step starts from the catalog alone. */
   async round(sides: Sides, options: CallOptions): Promise<void> {
-    const { parts, site } = sides;
-    const beganMs = parts.context.clock.monotonicMs();
-    const before = (await readSets(parts.context.kv, site, options)).record;
+    const { deps, site } = sides;
+    const beganMs = deps.context.clock.monotonicMs();
+    const before = (await readSets(deps.context.kv, site, options)).record;
     const beats = before.state === 'ready' && this.foreign === undefined;
     const request = beats ? { count: before.count + 1, after: before.count } : {};
     const answer = await exchangeSets(sides, request, options).catch(throwIfBug);
@@ -65,12 +65,12 @@ export class HomeKeeper {
 
   /** `wasRestored` says that the standby has forgotten heartbeats, and so perhaps writes. */
   async #advance(sides: Sides, { wasRestored }: { readonly wasRestored: boolean }, options: CallOptions) {
-    const { parts, group, site } = sides;
-    const members = await membersOf(parts, ownSet(sides), options);
-    const { state } = (await readSets(parts.context.kv, site, options)).record;
+    const { deps, group, site } = sides;
+    const members = await membersOf(deps, ownSet(sides), options);
+    const { state } = (await readSets(deps.context.kv, site, options)).record;
     if (state === 'ready' && !wasRestored && members.every(isReady)) return;
     // The commit that has asked for the release gets one round, and a planned move all the time that it needs.
-    if (state === 'ready' || state === 'releasing') return void (await releaseSet(parts, site, options));
+    if (state === 'ready' || state === 'releasing') return void (await releaseSet(deps, site, options));
     if (members.some(({ sites }) => sites.hold === 'moving')) return;
     const arm = (own: SetsRecord): Partial<SetsRecord> | false =>
       own.state === 'released' && {
@@ -85,10 +85,10 @@ export class HomeKeeper {
 
   /** The set is released a little before its buckets, so that the standby's lease has ended by then. */
   async #withoutStandby(sides: Sides, own: SetsRecord, options: CallOptions): Promise<void> {
-    const { parts, group, site } = sides;
-    const silentMs = () => parts.context.clock.monotonicMs() - (this.#silentSinceMs ?? Number.POSITIVE_INFINITY);
+    const { deps, group, site } = sides;
+    const silentMs = () => deps.context.clock.monotonicMs() - (this.#silentSinceMs ?? Number.POSITIVE_INFINITY);
     if (own.state !== 'releasing' && silentMs() < maxSilenceMs - leaseMs) return;
-    const members = await membersOf(parts, ownSet(sides), options);
+    const members = await membersOf(deps, ownSet(sides), options);
     const impatient = members.filter(({ sites }) => releasesLostStandby(sites));
     // A set whose buckets all wait for the standby stays ready, so that this site can still be replaced.
     const goesAlone =
@@ -96,12 +96,12 @@ export class HomeKeeper {
         ? activeOf(group, site, own) === group.self.name
         : impatient.length > 0 || !members.every(isReady);
     if ((!goesAlone && own.state === 'ready') || (await whyNotServing(sides, options)) !== undefined) return;
-    await releaseSet(parts, site, options);
+    await releaseSet(deps, site, options);
     const awaited = impatient.filter(({ sites }) => sites.standby?.state !== 'behind');
     if (awaited.length === 0 || silentMs() < maxSilenceMs) return;
     if (!(await isSilent(sides, options))) return;
     await mapBounded(awaited, bucketsAtOnce, (bucket) =>
-      releaseBucket({ parts, bucket, site }, options).catch(throwIfBug),
+      releaseBucket({ deps, bucket, site }, options).catch(throwIfBug),
     );
   }
 }

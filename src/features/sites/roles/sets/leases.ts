@@ -56,11 +56,11 @@ class Contact {
 }
 
 export class Leases {
-  readonly #parts: SiteParts;
+  readonly #deps: SiteParts;
   readonly #contacts = new Map<string, Contact>();
 
-  constructor(parts: SiteParts) {
-    this.#parts = parts;
+  constructor(deps: SiteParts) {
+    this.#deps = deps;
   }
 
   /** Asks for new leases in the background. */
@@ -68,7 +68,7 @@ export class Leases {
     const contact = this.#contactOf(site);
     this.#start(contact, contact.partner, async (sentMs, call) => {
       try {
-        await this.#askPartner(await sidesWith(this.#parts, site, call), sentMs, call);
+        await this.#askPartner(await sidesWith(this.#deps, site, call), sentMs, call);
       } finally {
         contact.endedMs = sentMs;
       }
@@ -77,7 +77,7 @@ export class Leases {
 
   /** Whether this site had everything that was acknowledged before the request arrived. */
   async holds(site: string, proof: Proof, { waitMs, untilRefused, sinceMs, signal }: Waiting): Promise<boolean> {
-    const { clock } = this.#parts.context;
+    const { clock } = this.#deps.context;
     const contact = this.#contactOf(site);
     const arrivedMs = clock.monotonicMs();
     for (let nowMs = arrivedMs; ; nowMs = clock.monotonicMs()) {
@@ -86,7 +86,7 @@ export class Leases {
         this.renew(site);
         if (proof !== 'standby')
           this.#start(contact, contact.arbiter, async (sentMs, call) =>
-            this.#askArbiter(await sidesWith(this.#parts, site, call), sentMs, call),
+            this.#askArbiter(await sidesWith(this.#deps, site, call), sentMs, call),
           );
       }
       // An answer to a question that was sent after the arrival is a proof, however long it has taken.
@@ -103,9 +103,9 @@ export class Leases {
    */
   async requireNames(options: CallOptions & { readonly waitMs?: number }): Promise<Pair | undefined> {
     const { signal, waitMs = maxProofWaitMs } = options;
-    const pair = await readPair(this.#parts, { signal });
+    const pair = await readPair(this.#deps, { signal });
     if (pair === undefined) return undefined;
-    if (await this.holds(pair.partner, 'names', { signal, waitMs })) return await readPair(this.#parts, { signal });
+    if (await this.holds(pair.partner, 'names', { signal, waitMs })) return await readPair(this.#deps, { signal });
     throw withoutProof(pair.partner);
   }
 
@@ -119,7 +119,7 @@ export class Leases {
   }
 
   async #askArbiter(sides: Sides, sentMs: number, options: CallOptions): Promise<void> {
-    const readOwn = async () => (await readSets(this.#parts.context.kv, sides.site, options)).record;
+    const readOwn = async () => (await readSets(this.#deps.context.kv, sides.site, options)).record;
     let own = await readOwn();
     if (own.state !== 'released') {
       const { record } = await readEntry(sides, ownSet(sides), options);
@@ -138,7 +138,7 @@ export class Leases {
   }
 
   #start(contact: Contact, source: Source, work: (sentMs: number, options: CallOptions) => Promise<void>): void {
-    const { context, log, stopping } = this.#parts;
+    const { context, log, stopping } = this.#deps;
     const sentMs = context.clock.monotonicMs();
     if (source.isRunning || sentMs - source.sentMs < pauseMs) return;
     Object.assign(source, { isRunning: true, sentMs });

@@ -29,7 +29,7 @@ const recordsAtOnce = 16;
 export async function retireBucketRecords(sides: Sides, options: CallOptions): Promise<number | undefined> {
   const retire = async ({ id, sites }: ReplicatedBucket) => {
     for (;;) {
-      const { value, replace } = await readValue(sides.parts, `home/${id}/${sites.lineage}`, options);
+      const { value, replace } = await readValue(sides.deps, `home/${id}/${sites.lineage}`, options);
       const record = value && bucketCodec.decode(value);
       if (record !== undefined && record.epoch > sites.epoch && record.home !== sites.self) return record.epoch;
       // The record stays, because it may be the only way for a former home to learn of this site's takeover.
@@ -37,6 +37,6 @@ export async function retireBucketRecords(sides: Sides, options: CallOptions): P
       if (await replace(bucketCodec.encode({ ...record, standby: undefined }))) return 0;
     }
   };
-  const epochs = await mapBounded(await membersOf(sides.parts, ownSet(sides), options), recordsAtOnce, retire);
+  const epochs = await mapBounded(await membersOf(sides.deps, ownSet(sides), options), recordsAtOnce, retire);
   return Math.max(0, ...epochs) || undefined;
 }

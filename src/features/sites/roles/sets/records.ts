@@ -16,7 +16,7 @@ import type { SiteParts } from '../../protocol/parts.ts';
 export type Sets = { readonly record: SetsRecord; readonly unchanged: Expectation };
 
 /** This site, and another one with which it shares failover sets. */
-export type Sides = { readonly parts: SiteParts; readonly group: GroupView; readonly site: string };
+export type Sides = { readonly deps: SiteParts; readonly group: GroupView; readonly site: string };
 
 export type Pair = { readonly partner: string; readonly isActive: boolean; readonly sets: Sets };
 
@@ -31,11 +31,11 @@ export async function readSets(kv: Kv, site: string, options: CallOptions): Prom
 
 /** Commits the fields that `plan` returns. Resolves with the record as it is afterwards, and whether it has changed. */
 export function changeSets(
-  { parts, site }: Pick<Sides, 'parts' | 'site'>,
+  { deps, site }: Pick<Sides, 'deps' | 'site'>,
   plan: (own: SetsRecord) => Partial<SetsRecord> | undefined | false,
   options: CallOptions,
 ): Promise<{ readonly record: SetsRecord; readonly isChanged: boolean }> {
-  const { kv } = parts.context;
+  const { kv } = deps.context;
   const attempt = async () => {
     const { record: own, unchanged } = await readSets(kv, site, options);
     const change = plan(own);
@@ -50,18 +50,18 @@ export function changeSets(
 }
 
 /** Rejects with `precondition_failed` if this site is in no group. */
-export async function sidesWith(parts: SiteParts, site: string, options: CallOptions): Promise<Sides> {
-  const group = await parts.readGroup(options);
+export async function sidesWith(deps: SiteParts, site: string, options: CallOptions): Promise<Sides> {
+  const group = await deps.readGroup(options);
   if (group === undefined) throw new CopysetError('precondition_failed', 'This site is not connected to others');
-  return { parts, group, site };
+  return { deps, group, site };
 }
 
 /** Resolves with undefined unless this site belongs to a protected pair. The result may be outdated; see leases.ts. */
-export async function readPair(parts: SiteParts, options: CallOptions): Promise<Pair | undefined> {
-  const group = await parts.readGroup(options);
+export async function readPair(deps: SiteParts, options: CallOptions): Promise<Pair | undefined> {
+  const group = await deps.readGroup(options);
   if (group?.partner === undefined) return undefined;
   const { partner, self } = group;
-  const sets = await readSets(parts.context.kv, partner, options);
+  const sets = await readSets(deps.context.kv, partner, options);
   return { partner, isActive: activeOf(group, partner, sets.record) === self.name, sets };
 }
 

@@ -19,9 +19,9 @@ import { changeSets, ownSet, readSets, sidesWith } from './records.ts';
  * expect to rely on that. Rejects with `precondition_failed` if the arbiter has a claim, with `conflict` if it shows
  * that this site was restored, and with the arbiter's error if that fails. The set gets ready again by itself.
  */
-export async function releaseSet(parts: SiteParts, site: string, options: CallOptions): Promise<Expectation> {
-  const { kv, clock } = parts.context;
-  const sides = await sidesWith(parts, site, options);
+export async function releaseSet(deps: SiteParts, site: string, options: CallOptions): Promise<Expectation> {
+  const { kv, clock } = deps.context;
+  const sides = await sidesWith(deps, site, options);
   for (;;) {
     const before = await readSets(kv, site, options);
     if (before.record.state === 'released') return before.unchanged;
@@ -68,7 +68,7 @@ type Overruling = ForcedOptions & { readonly isGone?: boolean };
 
 /** Call this before the home stores `next`, and add the result to that commit. It releases the set if need be. */
 export async function releaseStandby(
-  parts: SiteParts,
+  deps: SiteParts,
   bucket: ReplicatedBucket,
   next: BucketSites,
   { force, isGone, ...options }: Overruling,
@@ -76,7 +76,7 @@ export async function releaseStandby(
   const site = bucket.sites.standby?.site;
   if (site === undefined || !needsRelease(bucket.sites, next)) return {};
   try {
-    return { expect: [await releaseSet(parts, site, options)] };
+    return { expect: [await releaseSet(deps, site, options)] };
   } catch (error) {
     throwIfBug(error);
     if (isCopysetError(error) && error.details.reason === 'claimed' && isGone !== true)
@@ -87,12 +87,12 @@ export async function releaseStandby(
 }
 
 /** Returns a sentence that describes the risk if `releaseStandby` would need `force`, and otherwise an empty list. */
-export async function standbyRisks(parts: SiteParts, bucket: BucketRecord, next: BucketSites, options: CallOptions) {
+export async function standbyRisks(deps: SiteParts, bucket: BucketRecord, next: BucketSites, options: CallOptions) {
   const site = bucket.sites?.standby?.site;
   if (site === undefined || !isReplicated(bucket) || !needsRelease(bucket.sites, next)) return [];
-  if ((await readSets(parts.context.kv, site, options)).record.state === 'released') return [];
+  if ((await readSets(deps.context.kv, site, options)).record.state === 'released') return [];
   try {
-    const sides = await sidesWith(parts, site, options);
+    const sides = await sidesWith(deps, site, options);
     await readEntry(sides, ownSet(sides), options);
     return [];
   } catch (error) {

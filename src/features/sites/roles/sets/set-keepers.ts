@@ -22,13 +22,13 @@ type Round = (sides: Sides, options: CallOptions) => Promise<void>;
 const rules = { withOldCatalog: 'run', pauseMs: heartbeatMs, isUrgent: true, stalledAfterMs: hourMs } as const;
 
 export class SetKeepers {
-  readonly #parts: SiteParts;
+  readonly #deps: SiteParts;
   readonly #leases: Leases;
   /** The map is keyed by the name of the other site. */
   readonly #running = new Map<string, Running>();
 
-  constructor(parts: SiteParts, leases: Leases) {
-    this.#parts = parts;
+  constructor(deps: SiteParts, leases: Leases) {
+    this.#deps = deps;
     this.#leases = leases;
   }
 
@@ -49,13 +49,13 @@ export class SetKeepers {
   }
 
   #start(site: string): Running {
-    const parts = this.#parts;
-    const jobs = parts.runner.group({ subject: { site } });
-    const [home, watch] = [new HomeKeeper(), new StandbyWatch(new Silence(parts.context.clock))];
+    const deps = this.#deps;
+    const jobs = deps.runner.group({ subject: { site } });
+    const [home, watch] = [new HomeKeeper(), new StandbyWatch(new Silence(deps.context.clock))];
     // The status of the buckets and of the arbiter shows why a round fails.
     const every = (name: string, on: JobRules['on'], round: Round) =>
       jobs.every(name, { ...rules, on }, (call) =>
-        sidesWith(parts, site, call)
+        sidesWith(deps, site, call)
           .then((sides) => round(sides, call))
           .catch(throwIfBug),
       );

@@ -32,7 +32,7 @@ export class StandbyWatch {
   }
 
   async #attempt(sides: Sides, options: CallOptions): Promise<void> {
-    const readOwn = async () => (await readSets(sides.parts.context.kv, sides.site, options)).record;
+    const readOwn = async () => (await readSets(sides.deps.context.kv, sides.site, options)).record;
     if ((await readOwn()).isTakingOver === true) await finishTakingOver(sides, options);
     const entry = await readEntry(sides, theirSet(sides), options);
     const { record } = entry;

@@ -35,7 +35,7 @@ export async function takeOverSet(sides: Sides, entry: Entry, own: SetsRecord, o
 
 /** Returns an epoch that is at least as high as any that a failover gives a bucket of the other site's set. */
 export async function nextEpoch(sides: Sides, { record }: Entry, options: CallOptions): Promise<number> {
-  const members = await membersOf(sides.parts, theirSet(sides), options);
+  const members = await membersOf(sides.deps, theirSet(sides), options);
   return Math.max(record?.epoch ?? 0, ...members.map(({ sites }) => sites.epoch + 1));
 }
 
@@ -50,8 +50,8 @@ export function asActive({ group, site }: Sides, own: Term): Term | undefined {
 
 /** Runs step 3. Several nodes may do so at once. */
 export async function finishTakingOver(sides: Sides, options: CallOptions): Promise<void> {
-  const { parts, site } = sides;
-  const { kv, clock } = parts.context;
+  const { deps, site } = sides;
+  const { kv, clock } = deps.context;
   const { heardCount } = (await readSets(kv, site, options)).record;
   const isRunning = (now: SetsRecord) => now.isTakingOver === true && now.heardCount === heardCount;
   await clock.sleep(leaseMs, options);
@@ -63,17 +63,17 @@ export async function finishTakingOver(sides: Sides, options: CallOptions): Prom
       return unchanged;
     };
     const conditions = { survivors: [], isLossless: true, claim };
-    await raiseEpoch(parts, bucket, conditions, options).catch((error: unknown) => {
+    await raiseEpoch(deps, bucket, conditions, options).catch((error: unknown) => {
       if (!isCopysetError(error, 'conflict', 'not_found')) throw error;
     });
   };
   while (isRunning((await readSets(kv, site, options)).record)) {
-    const left = (await membersOf(parts, theirSet(sides), options)).filter(isReady);
+    const left = (await membersOf(deps, theirSet(sides), options)).filter(isReady);
     await mapBounded(left, bucketsAtOnce, raise);
     if (left.length > 0) continue;
     const end = (now: SetsRecord) =>
       isRunning(now) && { isTakingOver: undefined, heardCount: heardCount + takeoverStep };
     if ((await changeSets(sides, end, options)).isChanged)
-      parts.log.warn('This site has taken over the failover set of another site.', { site });
+      deps.log.warn('This site has taken over the failover set of another site.', { site });
   }
 }
