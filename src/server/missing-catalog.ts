@@ -11,7 +11,7 @@ import { movedNodesAdvice, slowDiskHint } from '../contracts/admin/managed-membe
 import { type OperationName, operationNames, operations } from '../contracts/admin/operations.ts';
 import { describeSystemDisk } from '../contracts/admin/system-disk.ts';
 import type { ManagedNode } from '../store/managed-etcd/managed-node.ts';
-import { answerOf } from '../store/managed-etcd/members/parts.ts';
+import { answerOf } from '../store/managed-etcd/members/dependencies.ts';
 import { describeMove } from '../store/managed-etcd/open-store.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 

@@ -13,10 +13,10 @@ import { allTargets, type TargetRecord, targetCodec, targetKey } from '../../sto
 import { asRead, collectRecords, scanRecords } from '../../store/catalog/stored.ts';
 import { checkKey } from '../../store/object/names.ts';
 import { parallelSystemCalls } from './copier.ts';
+import type { TargetDependencies } from './dependencies.ts';
 import type { Destination } from './destination.ts';
 import { locate, overlaps, refuseOwnLocation } from './destinations/location.ts';
 import { openDestination } from './destinations/open-destination.ts';
-import type { TargetDependencies } from './parts.ts';
 import { shownUrl } from './status.ts';
 
 /** Each target reads the whole change log. */

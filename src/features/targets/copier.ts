@@ -16,12 +16,12 @@ import { lastFilesAround } from '../../contracts/checkpoints/last-files/names.ts
 import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import type { TargetProgress } from '../../store/catalog/records/target.ts';
 import type { Backlog, Due } from './backlog.ts';
+import type { TargetDependencies } from './dependencies.ts';
 import type { Destination } from './destination.ts';
 import { openDestination } from './destinations/open-destination.ts';
 import { type CopyContext, KeyCopy, type Obstacle } from './key-copy.ts';
 import { findHindrance } from './last-files.ts';
 import type { LeftoverSearch, SearchContext } from './leftovers.ts';
-import type { TargetDependencies } from './parts.ts';
 
 export type Trouble = Pick<TargetProgress, 'trouble' | 'problem'>;
 

@@ -30,8 +30,8 @@ import { isReplicated, readCompleteMs } from '../../store/catalog/replicated.ts'
 import type { Change } from '../../store/kv/kv.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import { type Backlog, firstKey, inKeyOrder } from './backlog.ts';
+import type { TargetDependencies } from './dependencies.ts';
 import { isRetryDue } from './key-copy.ts';
-import type { TargetDependencies } from './parts.ts';
 
 export type Position = Pick<
   TargetProgress,

@@ -20,10 +20,10 @@ import { findReplaceable } from '../../store/catalog/find-version.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { CopyRecord, RetryRecord, TargetRecord } from '../../store/catalog/records/target.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
+import type { TargetDependencies } from './dependencies.ts';
 import type { Destination, Found, Write } from './destination.ts';
 import type { KeyRecords, Ledger } from './ledger.ts';
 import { describeLeftover, mayHaveLeftovers } from './leftovers.ts';
-import type { TargetDependencies } from './parts.ts';
 import { contentOf, partBytes, type Reading } from './store-source.ts';
 
 export type CopyContext = Reading &

@@ -21,7 +21,7 @@ import {
 import { readRecord, type Stored, scanRecords, unchanged } from '../../store/catalog/stored.ts';
 import type { Commit, Kv } from '../../store/kv/kv.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
-import type { TargetDependencies } from './parts.ts';
+import type { TargetDependencies } from './dependencies.ts';
 
 /** The records of one object key. */
 export type KeyRecords = { readonly copy: CopyRecord | undefined; readonly retry: RetryRecord | undefined };

@@ -12,9 +12,9 @@ import { cmd } from '../../base/shell.ts';
 import type { TargetProgress, TargetRecord } from '../../store/catalog/records/target.ts';
 import { maxKeyBytes } from '../../store/object/names.ts';
 import type { Backlog } from './backlog.ts';
+import type { TargetDependencies } from './dependencies.ts';
 import type { Destination } from './destination.ts';
 import type { Ledger } from './ledger.ts';
-import type { TargetDependencies } from './parts.ts';
 
 export type SearchContext = Pick<TargetDependencies, 'clock'> & {
   readonly target: TargetRecord;

@@ -21,10 +21,10 @@ import { mayLackVersions } from '../../store/catalog/replicated.ts';
 import { readRecord, type Stored } from '../../store/catalog/stored.ts';
 import { Backlog } from './backlog.ts';
 import { Copier } from './copier.ts';
+import type { TargetDependencies } from './dependencies.ts';
 import { Follower } from './follower.ts';
 import { Ledger } from './ledger.ts';
 import { LeftoverSearch } from './leftovers.ts';
-import type { TargetDependencies } from './parts.ts';
 import { noProgress } from './status.ts';
 
 const stepMs = 200;

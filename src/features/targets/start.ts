@@ -6,7 +6,7 @@ import { systemRandom } from '../../base/random.ts';
 import type { TargetService } from '../../contracts/admin/target-service.ts';
 import type { TargetChecks } from '../../store/catalog/records/target.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
-import type { TargetDependencies } from './parts.ts';
+import type { TargetDependencies } from './dependencies.ts';
 import { Targets } from './targets.ts';
 
 type Settings = {

@@ -12,7 +12,7 @@ import type { TargetRecord } from '../../store/catalog/records/target.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { versionIdOf } from '../../store/catalog/stamps.ts';
 import { headersOf } from '../../store/object/info.ts';
-import type { TargetDependencies } from './parts.ts';
+import type { TargetDependencies } from './dependencies.ts';
 
 /** A larger object is sent in parts, so that an interruption loses little. */
 export const partBytes = 32 * MiB;

@@ -35,7 +35,7 @@ import {
   transact,
   unchanged,
 } from '../../store/catalog/stored.ts';
-import type { TargetDependencies } from './parts.ts';
+import type { TargetDependencies } from './dependencies.ts';
 import { decryptsUnasked, hasTakenNames, readStatus } from './status.ts';
 
 const pauseMs = 1_000;

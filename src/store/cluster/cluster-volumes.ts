@@ -24,7 +24,7 @@ import type { Volume } from '../volume/volume.ts';
 import { collectorsOf } from './assign-work.ts';
 import { EngineVolumes } from './engine-volumes.ts';
 import type { SettingsChange } from './membership.ts';
-import type { NodeDependencies } from './node-parts.ts';
+import type { NodeDependencies } from './node-dependencies.ts';
 import { VolumeReports } from './volume-reports.ts';
 
 export class ClusterVolumes implements Duties {

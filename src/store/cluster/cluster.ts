@@ -41,7 +41,7 @@ import {
   startingReport,
 } from './node-calls.ts';
 import { NodeConnections, type NodeConnectionsOptions } from './node-connections.ts';
-import type { NodeDependencies } from './node-parts.ts';
+import type { NodeDependencies } from './node-dependencies.ts';
 import { applyLabels } from './topology.ts';
 
 export type ClusterOptions = Pick<NodeDependencies, 'database' | 'directory' | 'clock' | 'log' | 'leaseMs'> &

@@ -21,7 +21,7 @@ import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import type { Volume } from '../volume/volume.ts';
 import { eligibleEngineOwners, planOpeningOrder } from './assign-work.ts';
 import { type HandOverRequest, handOverCall } from './node-calls.ts';
-import type { NodeDependencies } from './node-parts.ts';
+import type { NodeDependencies } from './node-dependencies.ts';
 import { roamingVolume } from './roaming-volume.ts';
 
 export type Ownership = {

@@ -27,7 +27,7 @@ import { HoldingsScan } from '../replica/holdings-scan.ts';
 import { LayoutPlanner } from '../replica/layout-planner.ts';
 import type { RegisteredVolume, VolumeRegistry } from '../replica/volume-registry.ts';
 import type { Storage } from '../startup/storage.ts';
-import type { NodeDependencies } from './node-parts.ts';
+import type { NodeDependencies } from './node-dependencies.ts';
 
 export const defaultNodeLostAfterMs = 10 * 60_000;
 export const lostNodesPauseMs = 1_000;

@@ -12,7 +12,7 @@
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { HeartbeatReport } from '../catalog/lease.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
-import type { NodeDependencies } from './node-parts.ts';
+import type { NodeDependencies } from './node-dependencies.ts';
 
 /** Two rounds of checks end at most three seconds apart, even if a disk hangs. */
 const stuckAfterMs = 4_000;

@@ -12,8 +12,8 @@ import {
   type CoordinatorDependencies,
   MemberCoordinator,
 } from '../../../src/store/managed-etcd/members/coordinator.ts';
+import type { EtcdCalls } from '../../../src/store/managed-etcd/members/dependencies.ts';
 import { tendOwnMember } from '../../../src/store/managed-etcd/members/own-member.ts';
-import type { EtcdCalls } from '../../../src/store/managed-etcd/members/parts.ts';
 import { type SimClock, SimTime } from '../../support/sim-clock.ts';
 import { clusterId, EtcdModel, type Machine, quotaBytes } from './etcd-model.ts';
 

@@ -35,7 +35,7 @@ import {
   unchanged,
 } from '../../../store/catalog/stored.ts';
 import type { Forward } from '../../../store/object/forwarded-request.ts';
-import type { OtherCallers } from '../../sites/group/parts.ts';
+import type { OtherCallers } from '../../sites/group/dependencies.ts';
 import type { Caller } from '../../sites/group/wire/answer.ts';
 import { type BlockMethod, maxEdgeRequestBytes, type Peer, type PeerMethod } from '../../sites/peers.ts';
 import { refuseWhileStarting } from '../../sites/requests/forward.ts';

@@ -21,7 +21,7 @@ import { blockRefField, listField, uintField } from '../../../store/catalog/code
 import { defineRecord, optional, required } from '../../../store/catalog/codec/record.ts';
 import type { Content, VersionRecord } from '../../../store/catalog/records/version.ts';
 import type { ReadPlan } from '../../../store/object/read-plan.ts';
-import type { GroupDependencies } from '../../sites/group/parts.ts';
+import type { GroupDependencies } from '../../sites/group/dependencies.ts';
 
 type Signer = Pick<GroupDependencies, 'dataKey'> & { readonly clock: Pick<Clock, 'wallMs'> };
 

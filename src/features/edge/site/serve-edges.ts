@@ -29,7 +29,7 @@ import { walkWithCachedNodes } from '../../../store/object/content/read-content.
 import type { ObjectContext } from '../../../store/object/context.ts';
 import type { Forward } from '../../../store/object/forwarded-request.ts';
 import { serveBlocks } from '../../sites/blocks/serve-blocks.ts';
-import type { GroupDependencies } from '../../sites/group/parts.ts';
+import type { GroupDependencies } from '../../sites/group/dependencies.ts';
 import { peersOf } from '../../sites/group/site-list.ts';
 import {
   answering,

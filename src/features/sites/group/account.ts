@@ -13,7 +13,7 @@ import type { AccessKey } from '../../../store/access/credentials.ts';
 import { acceptRootSecret, readDataKey, readReplacement } from '../../../store/access/data-key.ts';
 import { readStore } from '../../../store/catalog/format-level.ts';
 import { accountIdOfStore } from '../../../store/catalog/records/store-entry.ts';
-import type { GroupDependencies } from './parts.ts';
+import type { GroupDependencies } from './dependencies.ts';
 
 /**
  * Switches this node to the group's account id and root key. Rejects with `precondition_failed` if the configuration

@@ -6,9 +6,9 @@ import { cmd } from '../../../base/shell.ts';
 import { nameBuckets } from '../../../contracts/admin/replication-status.ts';
 import { selfOf } from '../../../store/catalog/records/group.ts';
 import { refuseToAbandon } from './changes.ts';
+import type { Dependents } from './dependencies.ts';
 import type { Greetings } from './greetings.ts';
 import type { GroupRecords } from './group-records.ts';
-import type { Dependents } from './parts.ts';
 import { findPeer, peersOf, requireHome } from './site-list.ts';
 
 export type Departures = {

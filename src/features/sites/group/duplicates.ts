@@ -12,7 +12,7 @@ import {
   greetersRange,
 } from '../../../store/catalog/records/group.ts';
 import { collectRecords, readRecord } from '../../../store/catalog/stored.ts';
-import type { GroupDependencies } from './parts.ts';
+import type { GroupDependencies } from './dependencies.ts';
 
 type Dependencies = Pick<GroupDependencies, 'kv' | 'clock'>;
 

@@ -17,10 +17,10 @@ import {
 } from '../../../store/catalog/records/group.ts';
 import { readRecord, type Stored, transact, unchanged } from '../../../store/catalog/stored.ts';
 import type { Commit } from '../../../store/kv/kv.ts';
+import type { GroupDependencies } from './dependencies.ts';
 import { countChange, readPosition } from './history.ts';
 import { assertGroupChange } from './invariants.ts';
 import type { OpenGroup } from './pair-keys.ts';
-import type { GroupDependencies } from './parts.ts';
 import { isHome } from './site-list.ts';
 
 export type GroupState = OpenGroup & { readonly stored: Stored<GroupRecord>; readonly position: Stored<GroupPosition> };

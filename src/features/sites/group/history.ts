@@ -25,8 +25,8 @@ import {
 } from '../../../store/catalog/records/group.ts';
 import { absent, asRead, collectRecords, maxAttempts, readRecord, type Stored } from '../../../store/catalog/stored.ts';
 import { type Commit, type Kv, type Put, withCommit } from '../../../store/kv/kv.ts';
+import type { GroupDependencies } from './dependencies.ts';
 import { latestStamps } from './merge-keys.ts';
-import type { GroupDependencies } from './parts.ts';
 import { isHome, requireHome } from './site-list.ts';
 
 type HistoryDependencies = Pick<GroupDependencies, 'kv' | 'clock' | 'random'>;

@@ -18,13 +18,13 @@ import { sitesOf } from '../../../store/catalog/replicated.ts';
 import { absent } from '../../../store/catalog/stored.ts';
 import type { Peer } from '../peers.ts';
 import { refuseRootKeyReplacement } from './account.ts';
+import type { Dependents } from './dependencies.ts';
 import type { GroupRecords } from './group-records.ts';
 import { countChange, keyCatalog, readKeyChanges } from './history.ts';
 import { printInvitation } from './invitation.ts';
 import type { SiteListener } from './listener.ts';
 import type { JoinRequest, SharedKey, Welcome } from './messages.ts';
 import { admissionKey, invitationKey } from './pair-keys.ts';
-import type { Dependents } from './parts.ts';
 import { findPeer, membersOf, nextNumber, requireHome, withoutSite, withSite } from './site-list.ts';
 
 type InviteInput = Parameters<GroupService['inviteSite']>[0];

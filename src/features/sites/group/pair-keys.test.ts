@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { startGroup } from '../../../../test/support/memory-site.ts';
 import { readDataKey } from '../../../store/access/data-key.ts';
+import type { GroupDependencies } from './dependencies.ts';
 import { GroupRecords } from './group-records.ts';
 import { findRoute } from './pair-keys.ts';
-import type { GroupDependencies } from './parts.ts';
 
 test('the key for another site is derived once, however often the group is read', async () => {
   await using group = await startGroup();

@@ -2,8 +2,8 @@
 
 import type { Semaphore } from '../../../base/async/semaphore.ts';
 import type { TargetRecord } from '../../../store/catalog/records/target.ts';
+import type { TargetDependencies } from '../dependencies.ts';
 import type { Destination } from '../destination.ts';
-import type { TargetDependencies } from '../parts.ts';
 import { FileDestination } from './file-destination.ts';
 import { openHdfsFiles } from './hdfs-files.ts';
 import { openLocalFiles } from './local-files.ts';

@@ -21,8 +21,8 @@ import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { TargetRecord } from '../../../store/catalog/records/target.ts';
 import { uploadKey } from '../../../store/catalog/records/upload.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';
+import type { TargetDependencies } from '../dependencies.ts';
 import type { Destination, Found, Write } from '../destination.ts';
-import type { TargetDependencies } from '../parts.ts';
 import { partBytes, sourceNames } from '../store-source.ts';
 import { refuseIfOpen } from './open-policy.ts';
 

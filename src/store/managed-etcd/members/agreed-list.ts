@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { EtcdMember } from '../../kv/etcd/control.ts';
-import type { MemberDependencies } from './parts.ts';
+import type { MemberDependencies } from './dependencies.ts';
 
 type Dependencies = Pick<MemberDependencies, 'etcd' | 'cluster' | 'listMembers'>;
 type List = readonly EtcdMember[];

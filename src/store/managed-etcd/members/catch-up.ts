@@ -6,7 +6,7 @@
 import type { Round } from '../../../base/jobs/runner.ts';
 import type { ManagedNode } from '../managed-node.ts';
 import { connectMembers } from './connection.ts';
-import { answerOf } from './parts.ts';
+import { answerOf } from './dependencies.ts';
 
 const pauseMs = 200;
 

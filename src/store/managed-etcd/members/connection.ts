@@ -7,7 +7,7 @@ import { etcdTimeoutMs } from '../../kv/members.ts';
 import { jsonOperation } from '../../rpc/rpc.ts';
 import { refuseOldCopy } from '../../startup/site/site-catalog.ts';
 import type { ManagedNode } from '../managed-node.ts';
-import { answerOf, type MemberDependencies, type MemberReport } from './parts.ts';
+import { answerOf, type MemberDependencies, type MemberReport } from './dependencies.ts';
 
 export const memberReportCall = jsonOperation<undefined, MemberReport>('site.member');
 

@@ -21,8 +21,8 @@ import type { MemberChanges } from '../../catalog/records/member-changes.ts';
 import { absent } from '../../catalog/stored.ts';
 import { type Facts, isWorking, type MemberFacts, type NodeFacts, votersOf } from './core/facts.ts';
 import { hasFailed, nextStep, type Step } from './core/next-step.ts';
+import { answerOf, clientsLeaveMs, unresolvedDamage } from './dependencies.ts';
 import { type ObservedMember, Observer, type ObserverDependencies, statusOf } from './observer.ts';
-import { answerOf, clientsLeaveMs, unresolvedDamage } from './parts.ts';
 
 export type ListedNode = Omit<NodeFacts, 'sinceFailureMs'>;
 

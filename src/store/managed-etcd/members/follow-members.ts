@@ -9,8 +9,8 @@ import { removedFolders, writeCredentials } from '../etcd-process.ts';
 import type { ManagedNode } from '../managed-node.ts';
 import { AgreedList } from './agreed-list.ts';
 import { connectMembers, memberReportCall } from './connection.ts';
+import type { MemberDependencies, MemberReport } from './dependencies.ts';
 import { tendOwnMember } from './own-member.ts';
-import type { MemberDependencies, MemberReport } from './parts.ts';
 
 const pauseMs = 1_000;
 const certificatePauseMs = 5_000;

@@ -5,7 +5,7 @@ import { isCopysetError } from '../../../base/errors.ts';
 import type { EtcdMember, MemberStatus } from '../../kv/etcd/control.ts';
 import { AgreedList } from './agreed-list.ts';
 import { type MemberFacts, maxStartMs, type NodeFacts } from './core/facts.ts';
-import { answerOf, type MemberDependencies, type MemberReport } from './parts.ts';
+import { answerOf, type MemberDependencies, type MemberReport } from './dependencies.ts';
 
 export type ObserverDependencies = MemberDependencies & {
   readonly askNode: (node: NodeFacts, call: CallOptions) => Promise<MemberReport>;

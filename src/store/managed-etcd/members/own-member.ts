@@ -8,7 +8,7 @@ import { throwIfBug } from '../../../base/errors.ts';
 import { readMemberChanges, updateMemberChanges } from '../../catalog/member-changes.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';
 import type { EtcdMember } from '../../kv/etcd/control.ts';
-import { answerOf, clientsLeaveMs, type MemberDependencies } from './parts.ts';
+import { answerOf, clientsLeaveMs, type MemberDependencies } from './dependencies.ts';
 
 export type OwnMemberDependencies = MemberDependencies & {
   readonly self: Pick<SiteNode, 'name' | 'peer' | 'client' | 'listedPeers'>;

@@ -14,8 +14,8 @@ import type { Storage } from '../../startup/storage.ts';
 import type { ManagedNode } from '../managed-node.ts';
 import { connectMembers, memberReportCall } from './connection.ts';
 import { type ListedNode, MemberCoordinator } from './coordinator.ts';
+import { answerOf, type MemberDependencies } from './dependencies.ts';
 import { awaitedNodes, describeVoters, type VoterSurvey, whyVoterStays, whyWeaker } from './describe.ts';
-import { answerOf, type MemberDependencies } from './parts.ts';
 
 export type SiteVotersOptions = {
   readonly runner: JobRunner;

@@ -13,8 +13,8 @@ import { jsonOperation } from '../../rpc/rpc.ts';
 import type { ManagedNode } from '../managed-node.ts';
 import { connectMembers, memberReportCall } from './connection.ts';
 import { isMuchFaster, isSilent, type SyncTimes, slowSyncMs } from './core/sync-times.ts';
+import { answerOf, type EtcdCalls } from './dependencies.ts';
 import type { SlowMember } from './member-disks.ts';
-import { answerOf, type EtcdCalls } from './parts.ts';
 
 const slowDiskCall = jsonOperation<SlowMember, void>('site.slow-disk');
 

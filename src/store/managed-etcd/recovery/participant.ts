@@ -32,7 +32,7 @@ import { hasMemberData, runEtcd } from '../etcd-process.ts';
 import { foundCluster, untilAnswering } from '../found-cluster.ts';
 import type { ManagedNode } from '../managed-node.ts';
 import { maxStartMs } from '../members/core/facts.ts';
-import { answerOf, unresolvedDamage } from '../members/parts.ts';
+import { answerOf, unresolvedDamage } from '../members/dependencies.ts';
 import {
   type DamageReport,
   type FoundRequest,

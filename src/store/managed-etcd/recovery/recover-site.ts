@@ -20,7 +20,7 @@ import type { SiteNode } from '../../catalog/records/site.ts';
 import { readSiteFile } from '../../startup/site/site-file.ts';
 import { readSiteKey } from '../../startup/site/site-key.ts';
 import { refuseFormerNode } from '../former-node.ts';
-import { answerOf } from '../members/parts.ts';
+import { answerOf } from '../members/dependencies.ts';
 import { callNode, type Entrance, isSecretRefused, siteEntrance } from '../site-calls.ts';
 import { foundCall, type NodeSurvey, progressCall, readMemberCall, stopCall, surveyCall, verifyCall } from './calls.ts';
 import { checkLost, planRecovery, type RecoveryPlan, rankSources, refuseOtherKeys, type Source } from './plan.ts';

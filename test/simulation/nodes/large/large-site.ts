@@ -1,6 +1,6 @@
 /**
  * A simulated site of many nodes with four disks each, in racks. Its nodes have the timings and the periodic jobs of
- * real ones (site/server-parts.ts). `world.meter` counts what they do, and `ledger` checks every copy.
+ * real ones (site/server-jobs.ts). `world.meter` counts what they do, and `ledger` checks every copy.
  *
  *     const site = new LargeSite({ nodes: 16 });
  *     await site.run(async () => {
@@ -16,7 +16,7 @@ import { collectRecords } from '../../../../src/store/catalog/stored.ts';
 import type { Row } from '../meter.ts';
 import type { Machine } from '../site/machine.ts';
 import type { Node } from '../site/node.ts';
-import { type Production, productionDefaults } from '../site/server-parts.ts';
+import { type Production, productionDefaults } from '../site/server-jobs.ts';
 import { SimulatedSite } from '../site/site.ts';
 import { type Trace, World } from '../world.ts';
 

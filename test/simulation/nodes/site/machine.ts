@@ -23,7 +23,7 @@ import type { Catalog } from './catalog.ts';
 import type { Engine } from './engine.ts';
 import { catalogUrl, type Node, type NodeHardware, startNode } from './node.ts';
 import type { NodePorts } from './node-ports.ts';
-import type { Production } from './server-parts.ts';
+import type { Production } from './server-jobs.ts';
 
 export type MachinePlan = { readonly name: string; readonly disks: number; readonly rack?: string | undefined };
 

@@ -1,7 +1,7 @@
 /**
  * One run of a node, from joining its site until it stops or is expelled. It consists of the real modules, connected as
  * in server/start.ts. The S3 and admin APIs are missing: clients call the object API directly. The jobs in
- * server-parts.ts run only in a node that has production settings.
+ * server-jobs.ts run only in a node that has production settings.
  */
 import { type CallOptions, raceAbort } from '../../../../src/base/async/abort.ts';
 import { InFlight } from '../../../../src/base/async/promises.ts';
@@ -27,7 +27,7 @@ import { Notices } from '../../../../src/store/startup/notices.ts';
 import { assembleStorage, type Storage } from '../../../../src/store/startup/storage.ts';
 import type { Process } from '../process.ts';
 import type { World } from '../world.ts';
-import { type Production, ServerJobs } from './server-parts.ts';
+import { type Production, ServerJobs } from './server-jobs.ts';
 
 export const blockBytes = 256;
 export const writeQuorum = 2;

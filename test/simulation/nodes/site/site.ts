@@ -11,7 +11,7 @@ import { Catalog } from './catalog.ts';
 import { Engine } from './engine.ts';
 import { Machine, type Request, type Surroundings } from './machine.ts';
 import { NodePorts } from './node-ports.ts';
-import type { Production } from './server-parts.ts';
+import type { Production } from './server-jobs.ts';
 
 export type SitePlan = {
   /** The number of disks of each node. */

@@ -25,7 +25,7 @@ import { isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../../store/catalog/stored.ts';
 import { isSiteFailure, type PeerMethod, type Peers } from '../../peers.ts';
 import type { ForcedOptions } from '../../replication.ts';
-import type { GroupDependencies } from '../parts.ts';
+import type { GroupDependencies } from '../dependencies.ts';
 import { pollPeers } from '../revocations.ts';
 import { peersOf, removedError } from '../site-list.ts';
 import { askForRecord, askToHandOver, type ExchangeDependencies, learnFrom, serveAttachments } from './exchange.ts';

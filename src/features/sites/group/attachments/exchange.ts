@@ -26,8 +26,8 @@ import { defineRecord, optional, type RecordOf, required } from '../../../../sto
 import { type AttachmentRecord, attachmentCodec } from '../../../../store/catalog/records/attachment.ts';
 import { selfOf } from '../../../../store/catalog/records/group.ts';
 import { answering, ask, type Peer, type PeerMethod, type Peers } from '../../peers.ts';
+import type { GroupDependencies } from '../dependencies.ts';
 import { idOfCaller } from '../pair-keys.ts';
-import type { GroupDependencies } from '../parts.ts';
 import { type AttachmentRecords, belongsTo } from './records.ts';
 import { isNewer, isRemoved, movedTo } from './versions.ts';
 
