@@ -8,7 +8,7 @@ export const driverUsers: readonly string[] = [
   'features/edge',
   'features/backup',
   'server',
-  'cli/doctor',
+  'cli/server/doctor',
 ];
 
 /** Only `driverUsers` and tests may import the code in these folders. */

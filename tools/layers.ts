@@ -459,7 +459,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'It runs in the browser, and calls the admin API and the S3 API.',
     ],
   },
-  'cli/doctor': {
+  'cli/server/doctor': {
     imports: [
       'store/managed-etcd',
       'clients/hub',
@@ -478,7 +478,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'It checks a machine and its configuration, says how to fix what is wrong, and writes bug reports.',
     ],
   },
-  'cli/scheduling': {
+  'cli/client/scheduling': {
     imports: ['api/admin'],
     purpose: [
       'Brings jobs to their data, as a client of the admin API.',
@@ -503,8 +503,8 @@ export const modules: Readonly<Record<string, Module>> = {
       'features/targets',
       'server',
       'planner',
-      'cli/doctor',
-      'cli/scheduling',
+      'cli/server/doctor',
+      'cli/client/scheduling',
     ],
     purpose: ['The `copyset` command line.', 'It parses arguments, runs a command and reports its errors.'],
   },

@@ -1,7 +1,7 @@
 /** Loads a model on real edges. The site and each edge have a network namespace, whose link the kernel limits. */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { waitUntilAcquainted } from '../../src/cli/dev-site/connect-fleet.ts';
+import { waitUntilAcquainted } from '../../src/cli/server/dev-site/connect-fleet.ts';
 import { connectAdmin } from '../../src/clients/admin/client.ts';
 import { type Machine, run } from '../../test/store/cluster/machines/machine.ts';
 import { Network } from '../../test/store/cluster/machines/network.ts';

@@ -2,7 +2,7 @@
 import { mkdir, rename, writeFile } from 'node:fs/promises';
 import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
-import { waitUntilAcquainted } from '../../src/cli/dev-site/connect-fleet.ts';
+import { waitUntilAcquainted } from '../../src/cli/server/dev-site/connect-fleet.ts';
 import { connectAdmin } from '../../src/clients/admin/client.ts';
 import { S3Refusal } from '../../test/support/client.ts';
 import { CopysetProgram, whenReady } from '../../test/support/dev-process.ts';

@@ -26,7 +26,7 @@ const copied = [
 /** The compiler changes `.ts` to `.js` only in imports. These files name a module in another way. */
 const otherReferences = [
   { file: 'bin/copyset.mjs', module: 'src/cli/main' },
-  { file: 'src/cli/dev-site/node-process.js', module: './node-main' },
+  { file: 'src/cli/server/dev-site/node-process.js', module: './node-main' },
   { file: 'src/store/replica/layout-planner.js', module: './layout-planner-main' },
   { file: 'src/server/threads/data-threads.js', module: './thread-main' },
 ];

@@ -19,7 +19,7 @@ import {
 } from '../base/config/resolve.ts';
 import type { Command, CommandContext } from '../clients/terminal/command.ts';
 import { rootKeyOf } from '../server/server-options.ts';
-import { devOptionNames } from './commands/dev.ts';
+import { devOptionNames } from './server/commands/dev.ts';
 
 type CommandOptions = Resolved<OptionName> & Pick<CommandContext, 'configuredKey'>;
 

@@ -5,8 +5,8 @@ import type { OptionName } from '../base/config/options.ts';
 import { CopysetError } from '../base/errors.ts';
 import { type Call, type Command, type CommandContext, type ExitCode, exitCodes } from '../clients/terminal/command.ts';
 import { printLine } from '../clients/terminal/print.ts';
+import { toCommandError } from './common/report-error.ts';
 import type { ConfirmedObjects } from './confirmed-objects.ts';
-import { toCommandError } from './report-error.ts';
 
 export async function runWithConfirmation(
   command: Command,

@@ -1,7 +1,7 @@
 import { processTerminal } from '../clients/terminal/terminal.ts';
-import { exitSoon } from './exit-soon.ts';
+import { exitSoon } from './common/exit-soon.ts';
+import { reportError, toCommandError, withHint } from './common/report-error.ts';
 import { runProgram } from './program.ts';
-import { reportError, toCommandError, withHint } from './report-error.ts';
 
 /** A closed pipe (`copyset volume ls | head -1`) is not an error. Any other failure of the output ends the command. */
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {

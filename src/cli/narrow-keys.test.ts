@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { CommandSandbox } from '../../test/support/command-sandbox.ts';
-import { setVersioning } from './import/s3-objects.ts';
+import { setVersioning } from './client/import/s3-objects.ts';
 
 const large = 'x'.repeat(6 * 2 ** 20);
 const tree = { 'tree/a': 'one', 'tree/deep/b': 'two' };

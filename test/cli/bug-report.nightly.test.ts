@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { resolveWithOrigins } from '../../src/base/config/resolve.ts';
 import { serverOptionNames } from '../../src/base/config/server-values.ts';
-import { collectReport } from '../../src/cli/doctor/report/report.ts';
+import { collectReport } from '../../src/cli/server/doctor/report/report.ts';
 import { connectAdmin } from '../../src/clients/admin/client.ts';
 import { Uploader } from '../features/hub/uploader.ts';
 import { S3Client } from '../support/client.ts';

@@ -6,7 +6,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, tes
 import { systemClock } from '../../src/base/clock.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { MiB } from '../../src/base/units.ts';
-import { isImportRecord } from '../../src/cli/import/import-record.ts';
+import { isImportRecord } from '../../src/cli/client/import/import-record.ts';
 import type { S3Client } from '../../src/clients/s3/client.ts';
 import { openS3Client } from '../../src/clients/s3/open-s3-client.ts';
 import {

@@ -6,7 +6,7 @@ import { Semaphore } from '../../src/base/async/semaphore.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { MiB } from '../../src/base/units.ts';
-import { copyRanges } from '../../src/cli/transfer/copy-remote.ts';
+import { copyRanges } from '../../src/cli/client/transfer/copy-remote.ts';
 import type { S3Client, S3Path } from '../../src/clients/s3/client.ts';
 import { openS3Client } from '../../src/clients/s3/open-s3-client.ts';
 import { UploadStates } from '../../src/clients/transfer/upload-states.ts';

@@ -1,6 +1,6 @@
 /** Everything that an import must keep: to compare two buckets, oldest version first. */
 import { createHash } from 'node:crypto';
-import { isImportRecord } from '../../src/cli/import/import-record.ts';
+import { isImportRecord } from '../../src/cli/client/import/import-record.ts';
 import type { S3Client } from '../../src/clients/s3/client.ts';
 
 export async function contentOf(client: S3Client, bucket: string): Promise<readonly unknown[]> {

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { systemClock } from '../../src/base/clock.ts';
 import { seededRandom } from '../../src/base/random.ts';
-import { isImportRecord } from '../../src/cli/import/import-record.ts';
+import { isImportRecord } from '../../src/cli/client/import/import-record.ts';
 import type { S3Client } from '../../src/clients/s3/client.ts';
 import { openS3Client } from '../../src/clients/s3/open-s3-client.ts';
 import type { AccessKey } from '../../src/store/access/credentials.ts';

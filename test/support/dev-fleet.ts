@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { S3 } from '@aws-sdk/client-s3';
-import type { RunningFleet, RunningMember } from '../../src/cli/dev-site/run-fleet.ts';
+import type { RunningFleet, RunningMember } from '../../src/cli/server/dev-site/run-fleet.ts';
 import { connectAdmin } from '../../src/clients/admin/client.ts';
 import type { AccessKey } from '../../src/store/access/credentials.ts';
 import { freePort } from '../../src/store/managed-etcd/addresses.ts';

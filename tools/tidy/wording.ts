@@ -21,7 +21,7 @@ const foreignMessages: Readonly<Record<string, string>> = {
 const messageName = /(message|reason|problem|details?|summary|advice|hint|warning|failure|errors?|stderr)$/i;
 const searches = ['includes', 'startsWith', 'endsWith', 'indexOf', 'search', 'match', 'matchAll'];
 /** This file omits a generic hint if the message already quotes a command, whatever its wording is. */
-const commandSearch = { path: 'src/cli/report-error.ts', markup: '`copyset ' };
+const commandSearch = { path: 'src/cli/common/report-error.ts', markup: '`copyset ' };
 const instead = 'do not decide by the wording of a message: send a code beside it, or see tools/tidy/wording.ts';
 
 export const noTestsOfWording: Rule = (sources) => sources.filter(isChecked).flatMap(testsOfWording);

@@ -1,4 +1,4 @@
-"""Waits for a checkpoint or an object. The decisions must be those of src/cli/commands/wait.ts."""
+"""Waits for a checkpoint or an object. The decisions must be those of src/cli/client/commands/wait.ts."""
 
 from typing import Any
 

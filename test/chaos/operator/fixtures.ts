@@ -3,7 +3,7 @@
 import { createCipheriv, hash } from 'node:crypto';
 import { mkdir, readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { isImportRecord } from '../../../src/cli/import/import-record.ts';
+import { isImportRecord } from '../../../src/cli/client/import/import-record.ts';
 import type { NewBucket } from '../../../src/contracts/admin/contract.ts';
 import type { BlockCopies } from '../../../src/contracts/admin/object-data.ts';
 import { findText } from '../../support/client.ts';

@@ -2,7 +2,7 @@
 import { mkdir, readdir, readFile, rm, rmdir, stat, symlink, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
-import { partialFile } from '../../../src/cli/transfer/download.ts';
+import { partialFile } from '../../../src/cli/client/transfer/download.ts';
 import { CommandSandbox, keyKinds } from '../../support/command-sandbox.ts';
 import { replayWith, traceTo } from '../../support/seeds.ts';
 import type { Unruly } from '../../support/unruly-proxy.ts';

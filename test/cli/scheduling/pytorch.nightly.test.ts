@@ -2,7 +2,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import type { ShardPlan } from '../../../src/cli/scheduling/shard-plan.ts';
+import type { ShardPlan } from '../../../src/cli/client/scheduling/shard-plan.ts';
 import { freePort } from '../../../tools/engines/child.ts';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { awsEnvironment } from '../../api/s3/stock-clients/python-tool.ts';

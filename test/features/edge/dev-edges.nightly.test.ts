@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
-import type { RunningMember } from '../../../src/cli/dev-site/run-fleet.ts';
+import type { RunningMember } from '../../../src/cli/server/dev-site/run-fleet.ts';
 import { type FleetReady, startDevFleet } from '../../support/dev-fleet.ts';
 import { CopysetProgram, startDev, whenReady } from '../../support/dev-process.ts';
 import { runHere } from '../../support/run-command.ts';

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { readdir } from 'node:fs/promises';
 import { expect, test } from 'vitest';
-import { parseHubLocation } from '../../../src/cli/hub/hub-location.ts';
+import { parseHubLocation } from '../../../src/cli/client/hub/hub-location.ts';
 import { hashOf } from '../../../src/contracts/hub/documents.ts';
 import { hashMetadata, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { payloadOf } from '../../../src/contracts/hub/tokens.ts';

@@ -4,7 +4,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { get, type IncomingMessage } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { parseRevisionName } from '../../../src/cli/hub/hub-location.ts';
+import { parseRevisionName } from '../../../src/cli/client/hub/hub-location.ts';
 import { makeToken } from '../../../src/contracts/hub/tokens.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { startTestS3Api } from '../../support/s3-api.ts';

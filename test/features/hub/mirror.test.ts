@@ -1,7 +1,7 @@
 import { hash, randomBytes } from 'node:crypto';
 import { afterAll, beforeEach, expect, test, vi } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
-import { checkHubUpstream } from '../../../src/cli/doctor/hub-upstream.ts';
+import { checkHubUpstream } from '../../../src/cli/server/doctor/hub-upstream.ts';
 import { uploadsBelow } from '../../../src/features/hub/listings.ts';
 import { followAdvice, remedyByHand } from '../../support/advice.ts';
 import { TestSite } from '../../support/joined-sites.ts';

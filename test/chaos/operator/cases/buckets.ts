@@ -1,7 +1,7 @@
 /** The commands that create, change and delete buckets, and those that describe their contents. */
 
 import { writeFile } from 'node:fs/promises';
-import type { ShardPlan } from '../../../../src/cli/scheduling/shard-plan.ts';
+import type { ShardPlan } from '../../../../src/cli/client/scheduling/shard-plan.ts';
 import type { BucketStatus } from '../../../../src/contracts/admin/contract.ts';
 import { supportedFormatLevel } from '../../../../src/contracts/storage/format-level.ts';
 import { systemDisk } from '../../backends/backend.ts';

@@ -8,7 +8,7 @@ import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import type { DataLocation } from '../../../../src/cli/scheduling/data-set.ts';
+import type { DataLocation } from '../../../../src/cli/client/scheduling/data-set.ts';
 import { root } from '../../../../tools/process.ts';
 import { pythonTool } from '../../../api/s3/stock-clients/python-tool.ts';
 import { describeOnKubernetes } from './namespace.ts';

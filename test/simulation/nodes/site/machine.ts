@@ -159,7 +159,7 @@ export class Machine {
     }
   }
 
-  /** Like cli/serving.ts, this starts the node again whenever it was expelled or could not start. */
+  /** Like cli/server/serving.ts, this starts the node again whenever it was expelled or could not start. */
   async #serve(process: Process): Promise<void> {
     const { world } = this.#site;
     for (const hardware = this.#hardware(process); ; await process.sleep(restartMs)) {

@@ -1,0 +1,31 @@
+/** Parses the names of repositories, revisions and files on the command line. */
+import { CopysetError } from '../../../base/errors.ts';
+import { parseName } from '../../../contracts/hub/browse.ts';
+import type { RepositoryName } from '../../../contracts/hub/layout.ts';
+
+export type HubLocation = RepositoryName & { readonly revision: string | undefined; readonly path: string };
+
+export const revisionForm = '[datasets/|kernels/]NAMESPACE/NAME[@REVISION]';
+
+/**
+ * The syntax is that of `HfFileSystem` in huggingface_hub: a slash in a revision is written as `%2F`, except in
+ * `refs/pr/NUMBER` and `refs/convert/NAME`.
+ */
+const pattern =
+  /^(?:hf:\/\/)?((?:datasets\/|kernels\/)?[^/@]+(?:\/[^/@]+)?)(?:@(refs\/(?:pr|convert)\/[^/]+|[^/]+))?(?:\/(.*))?$/s;
+
+export function parseHubLocation(text: string): HubLocation {
+  const [, repository = '', revision, path = ''] = pattern.exec(text) ?? [];
+  const name = parseName(repository) ?? refuse(text, `hf://${revisionForm}[/PATH]`);
+  return { ...name, revision: revision?.replaceAll(/%2F/gi, '/'), path };
+}
+
+/** Parses a name without a path, in which a revision may therefore contain slashes. */
+export function parseRevisionName(text: string): Omit<HubLocation, 'path'> {
+  const [, repository = '', revision] = /^(?:hf:\/\/)?([^@]*)(?:@(.+))?$/s.exec(text) ?? [];
+  return { ...(parseName(repository) ?? refuse(text, revisionForm)), revision: revision?.replaceAll(/%2F/gi, '/') };
+}
+
+function refuse(text: string, form: string): never {
+  throw new CopysetError('request.invalid', `"${text}" does not name a repository; expected ${form}`);
+}

@@ -1,0 +1,80 @@
+/**
+ * `copyset doctor` checks the environment that the store depends on. It works whether the server is running or stopped.
+ * It changes nothing, except that it writes and deletes a small file on each disk.
+ */
+
+import { managedCatalog } from '../../../base/config/value.ts';
+import { toCopysetError } from '../../../base/errors.ts';
+import { blake3Engine } from '../../../base/hash/hash.ts';
+import { libc } from '../../../base/os/libc.ts';
+import type { StoreStatus } from '../../../contracts/admin/contract.ts';
+import type { ServerOptions } from '../../../server/running-server.ts';
+import { checkCache } from './cache.ts';
+import { checkArbiter, checkCatalog } from './catalog.ts';
+import { checkCatalogCopies } from './catalog-copy.ts';
+import { checkCertificate } from './certificate.ts';
+import type { Diagnosis } from './diagnosis.ts';
+import { checkDisks } from './disks.ts';
+import { checkHubUpstream } from './hub-upstream.ts';
+import { checkManagedEtcd } from './managed-etcd.ts';
+import { checkMemory } from './memory.ts';
+import { checkRootKey } from './root-key.ts';
+import { checkServer } from './server.ts';
+import { checkSite } from './site.ts';
+
+export type Check = { readonly name: string; readonly run: () => Promise<readonly Diagnosis[]> };
+
+/** `status` is undefined if no server is running in the data directory. `perform` can limit the time of each check. */
+export async function* diagnose(
+  options: ServerOptions,
+  status: StoreStatus | undefined,
+  perform = ({ run }: Check) => run(),
+): AsyncGenerator<Diagnosis> {
+  const isManaged = options.catalog === managedCatalog;
+  // A stopped node signs a new certificate when it starts.
+  const toCheck = (tls: ServerOptions['tls']) =>
+    status === undefined && tls?.cert === options.siteTls?.path ? undefined : tls;
+  const checks: readonly Check[] = [
+    { name: 'clock', run: async () => checkClock() },
+    { name: 'memory', run: () => checkMemory(options, status) },
+    { name: 'modules', run: async () => checkModules() },
+    { name: 'disks', run: () => checkDisks(options) },
+    { name: 'certificate', run: () => checkCertificate({ tls: toCheck(options.tls) }) },
+    { name: 'certificate', run: () => checkCertificate({ tls: toCheck(options.adminTls) }) },
+    { name: 'catalog', run: () => (isManaged ? checkManagedEtcd(options.directory) : checkCatalog(options, status)) },
+    { name: 'catalog', run: async () => checkCatalogCopies(options, status) },
+    { name: 'arbiter', run: () => checkArbiter(options) },
+    { name: 'cache', run: () => checkCache(options, status) },
+    { name: 'mirror', run: () => checkHubUpstream(options) },
+    { name: 'server', run: () => checkServer(options, status) },
+    { name: 'key', run: () => checkRootKey(options, status) },
+    { name: 'site', run: async () => checkSite(options, status) },
+  ];
+  for (const { name, run } of checks) {
+    try {
+      yield* await perform({ name, run });
+    } catch (error) {
+      const { message, hint } = toCopysetError(error);
+      yield { check: name, state: 'problem', message, fix: hint };
+    }
+  }
+}
+
+function checkClock(): readonly Diagnosis[] {
+  const isSynchronized = libc?.isClockSynchronized();
+  if (isSynchronized === undefined) return [];
+  if (isSynchronized) return [{ check: 'clock', state: 'ok', message: 'The clock is synchronized.' }];
+  const message = 'The clock is not synchronized. Clients are rejected when their time differs by 15 minutes.';
+  return [{ check: 'clock', state: 'warning', message, fix: 'Run chrony or systemd-timesyncd.' }];
+}
+
+/** Copyset works without its optional npm packages, but it is slower. */
+function checkModules(): readonly Diagnosis[] {
+  const missing = [
+    ...(blake3Engine === 'native' ? [] : ['hashing']),
+    ...(libc !== undefined || process.platform !== 'linux' ? [] : ['downloads']),
+  ];
+  if (missing.length === 0) return [{ check: 'modules', state: 'ok', message: 'All native modules are installed.' }];
+  const message = `Native modules are missing, which makes ${missing.join(' and ')} slower.`;
+  return [{ check: 'modules', state: 'warning', message, fix: 'Install Copyset with its optional dependencies.' }];
+}
