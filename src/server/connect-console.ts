@@ -15,7 +15,7 @@ import type { RoleService } from '../contracts/admin/role-service.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import { roleSessionCounter } from './monitoring/role-metrics.ts';
 import type { ServerOptions } from './running-server.ts';
-import { type StoreParts, storeOf } from './serve-s3.ts';
+import { type ServiceSources, servicesOf } from './services.ts';
 import { version } from './version.ts';
 
 type UrlSettings = Pick<ServerOptions, 'console' | 'consoleUrl'>;
@@ -24,7 +24,7 @@ type UrlSettings = Pick<ServerOptions, 'console' | 'consoleUrl'>;
 type Secrets = { readonly account: ServerAccount; readonly dataKey: Uint8Array | undefined };
 
 export type ConsoleParts = Secrets &
-  Pick<StoreParts, 'storage' | 'sites'> & {
+  Pick<ServiceSources, 'storage' | 'sites'> & {
     readonly monitoring: Monitoring;
     /** The URL of the S3 API. */
     readonly endpoint: string;
@@ -89,7 +89,7 @@ export function connectConsole(
       files: fileURLToPath(new URL('../../console/dist', import.meta.url)),
       s3: {
         region,
-        store: storeOf({ storage, sites }),
+        services: servicesOf({ storage, sites }),
         log: (record) => monitoring.record(record),
         audit: monitoring.s3Audit,
         waiting: () => storage.context.memory.waiting,

@@ -16,14 +16,13 @@ import { type HubSettings, hubBucketsOf } from '../features/hub/settings.ts';
 import type { Sites } from '../features/sites/admin/parts.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
 import type { ObjectContext } from '../store/object/context.ts';
-import { createObjectStore } from '../store/object/object-store.ts';
-import type { ObjectStore } from '../store/object/store.ts';
 import type { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
 import type { Storage } from '../store/startup/storage.ts';
 import { availableMemory } from './memory-shares.ts';
 import { threadFailureCounter } from './monitoring/data-path-metrics.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
+import { type Services, servicesOf } from './services.ts';
 import { apiOnStore, type S3Settings, type ServedAccount, startOnStore } from './start-on-store.ts';
 import { startDataThreads } from './threads/data-threads.ts';
 
@@ -58,7 +57,7 @@ type ServeS3Options = {
 
 /** A site and an edge both need these parts to serve their clients. */
 type ClientParts = Pick<ServeS3Options, 'monitoring' | 'limits' | 'blockThreads'> & {
-  readonly store: ObjectStore;
+  readonly services: Services;
   readonly context: ObjectContext;
   readonly options: ListenSettings;
 };
@@ -71,9 +70,9 @@ export async function serveS3(parts: ServeS3Options): Promise<RunningS3Server> {
   const front = { domains, trustedProxies, region, signatureV2, hubBuckets: hubBucketsOf(options) };
   const issuers = { signOn: options.signOn, kubernetes: options.kubernetes };
   const settings = { ...front, issuers, key, accountId, dataKey, console, mirror: mirror?.settings };
-  const store = storeOf({ storage, sites, mirror });
+  const services = servicesOf({ storage, sites, mirror });
   const { context } = storage;
-  const server = await serveClients({ store, context, monitoring, blockThreads, limits, options }, settings);
+  const server = await serveClients({ services, context, monitoring, blockThreads, limits, options }, settings);
   const forwarded = serveReplicas({ storage, sites, edges, mirror, monitoring }, settings);
   const setAccount = (account: ServedAccount) => {
     server.setAccount(account);
@@ -102,25 +101,6 @@ function serve(parts: ClientParts, settings: S3Settings): Promise<ReloadableS3Se
   return wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, { wanted, onFailure });
 }
 
-export type StoreParts = {
-  readonly storage: Pick<Storage, 'context' | 'clientKv'>;
-  readonly sites: Pick<Sites, 'forward' | 'replication'>;
-  readonly mirror?: Mirror | undefined;
-};
-
-/**
- * Assembles the object store that the S3 API, the admin API, the console and the hub use. `guard` adds the wrappers of
- * features/sites/start.ts.
- */
-export function storeOf({ storage, sites, mirror }: StoreParts, { canForward = true } = {}): ObjectStore {
-  const context = { ...storage.context, kv: storage.clientKv };
-  return sites.replication.guard({
-    ...createObjectStore(context),
-    forward: canForward ? sites.forward : undefined,
-    askMirror: mirror?.answer.bind(mirror),
-  });
-}
-
 /**
  * Serves the requests that replicas and edges forward. They run in the main thread, where their connections arrive.
  * Their responses and documents get the smallest possible memory budgets, in addition to those of the S3 API.
@@ -130,7 +110,7 @@ function serveReplicas(
   settings: S3Settings,
 ) {
   const { storage, sites, edges, mirror, monitoring } = parts;
-  const { api, setAccount } = apiOnStore(storeOf({ storage, sites, mirror }, { canForward: false }), settings);
+  const { api, setAccount } = apiOnStore(servicesOf({ storage, sites, mirror }, { canForward: false }), settings);
   const { responses: heldResponseBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
   const options: ForwardedOptions = {
     ...api,
@@ -140,13 +120,13 @@ function serveReplicas(
     limits: { heldResponseBytes, heldDocumentBytes },
   };
   sites.serveForwarded(forwardedS3(options));
-  edges.s3 = forwardedByEdges({ ...options, store: storeOf({ storage, sites, mirror }) }, edges.credentials);
+  edges.s3 = forwardedByEdges({ ...options, services: servicesOf({ storage, sites, mirror }) }, edges.credentials);
   return { setAccount };
 }
 
 async function serveInMainThread(parts: ClientParts, settings: S3Settings): Promise<ReloadableS3Server> {
-  const { monitoring, store, context, limits, options } = parts;
-  const server = await startOnStore(store, settings, {
+  const { monitoring, services, context, limits, options } = parts;
+  const server = await startOnStore(services, settings, {
     log: (record) => monitoring.record(record),
     audit: monitoring.s3Audit,
     listen: options.listen,
@@ -169,13 +149,13 @@ async function serveInThreads(
   settings: S3Settings,
   { wanted, onFailure }: { readonly wanted: number; readonly onFailure: () => void },
 ): Promise<ReloadableS3Server> {
-  const { monitoring, store, context, limits } = parts;
+  const { monitoring, services, context, limits } = parts;
   const server = await startDataThreads({
     settings,
     threads: wanted,
     onFailure,
     blockThreads: parts.blockThreads,
-    store,
+    services,
     listen: parts.options.listen,
     limits,
     clock: systemClock,

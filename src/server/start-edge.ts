@@ -115,7 +115,8 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
     runner,
   });
   const { store, view } = edge;
-  const parts = { store, context, monitoring, blockThreads, limits: shares.s3Api, options };
+  const services = { store, limitCalls: context.teamLimiter.calls };
+  const parts = { services, context, monitoring, blockThreads, limits: shares.s3Api, options };
   const s3 = await serveClients(parts, s3SettingsOf(options, { ...token, publicMaxAgeMs }, view.served));
   stack.defer(() => s3.drain(options.drainTimeoutMs));
   view.onServed = (served) => s3.setAccount({ accountId: served.accountId, view: served });

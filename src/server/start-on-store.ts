@@ -1,6 +1,6 @@
 /**
  * Starts the S3 API over a store, which may be in this thread or in another one, and defines the messages between the
- * main thread and the data threads. Calls of the object API use a separate message port.
+ * main thread and the data threads. Calls of the services use a separate message port.
  */
 import type { MessagePort } from 'node:worker_threads';
 import { bucketRules } from '../api/s3/bucket-rules.ts';
@@ -18,7 +18,7 @@ import { type ServedView, servedAgeMs } from '../features/edge/served-view.ts';
 import type { MirrorSettings } from '../features/hub/mirror/contract.ts';
 import { type AccessKey, type Credentials, storeCredentials } from '../store/access/credentials.ts';
 import { type EdgeSecret, readerKeyOf, readerOf } from '../store/access/edge-keys.ts';
-import type { ObjectStore } from '../store/object/store.ts';
+import type { Services } from './services.ts';
 import { deserializeError, type SerializedError, serializeError } from './threads/messages.ts';
 
 /** The settings that can change while the server runs. */
@@ -55,11 +55,11 @@ export type StoreHttpServer = HttpServer & {
 };
 
 export async function startOnStore(
-  store: ObjectStore,
+  services: Services,
   settings: S3Settings,
   threadOptions: ThreadOptions,
 ): Promise<StoreHttpServer> {
-  const { api, setAccount } = apiOnStore(store, settings);
+  const { api, setAccount } = apiOnStore(services, settings);
   return Object.assign(await startS3({ ...api, ...threadOptions }), { setAccount });
 }
 
@@ -70,9 +70,10 @@ export async function openHub(s3Api: S3Api, options: S3ApiOptions, mirror?: Mirr
 
 /** Returns the options of an S3 API on the store, and the function that changes its account. */
 export function apiOnStore(
-  store: ObjectStore,
+  services: Services,
   { key, accountId, view, edge, dataKey, mirror, ...settings }: S3Settings,
 ) {
+  const { store } = services;
   const credentialsOf = ({ key: root, accountId }: ServedAccount): Credentials => {
     if (edge === undefined) return storeCredentials({ root: present(root, 'the root key'), accountId, dataKey, store });
     const reader = readerOf(edge, accountId);
@@ -83,7 +84,7 @@ export function apiOnStore(
   const api: Omit<S3Options, 'log' | 'listen'> = {
     ...settings,
     ...bucketRules(store),
-    store,
+    services,
     credentials: { find: (accessKeyId, options) => current.credentials.find(accessKeyId, options) },
     accountId: () => current.accountId,
     edge: edge && {
@@ -113,7 +114,7 @@ export type ThreadTask = S3Settings & {
 };
 
 export type ThreadData = ThreadTask & {
-  /** The port for calls of the object API. */
+  /** The port for calls of the services. */
   readonly store: MessagePort;
   /** The port for block connections between nodes. */
   readonly blocks: MessagePort;

@@ -81,7 +81,8 @@ import { reportReadiness } from './report-readiness.ts';
 import { reportRivals } from './report-rivals.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from './running-server.ts';
 import { serveAdmin } from './serve-admin.ts';
-import { serveS3, storeOf, threadsFor } from './serve-s3.ts';
+import { serveS3, threadsFor } from './serve-s3.ts';
+import { servicesOf } from './services.ts';
 import { startDate } from './start-date.ts';
 import { urlOf } from './url.ts';
 import { version } from './version.ts';
@@ -185,10 +186,10 @@ async function startInto(
   const edgesAt = (listener: SharedListener) => createEdges(host, listener);
   const { sites, others: edges, ...replication } = await startSitesFeature(sitesHost, edgesAt, call);
   stack.use(startLifecycle({ storage, runner, date, log, metrics }));
-  startHubCleanup(host, storeOf({ storage, sites }));
+  startHubCleanup(host, servicesOf({ storage, sites }).store);
   const backups = await startBackups({ ...host, addBucket: sites.replication.addBucket }, call);
   const events = await startEvents(host);
-  const { mirror, ...hub } = await startHub(host, storeOf({ storage, sites }));
+  const { mirror, ...hub } = await startHub(host, servicesOf({ storage, sites }).store);
   await createBuckets(host, sites.replication);
   const console = consoleAddressOf(options);
   const s3 = await serveS3({
@@ -269,7 +270,7 @@ async function startInto(
     endpoint: () => endpoint,
     front: () => s3.status(),
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
-    store: storeOf({ storage, sites }),
+    store: servicesOf({ storage, sites }).store,
     group: sites.group,
     mirroredBucket: mirror?.settings.bucket,
     features,

@@ -9,6 +9,7 @@ import { BlockMemory } from '../../src/base/memory/block-memory.ts';
 import { type Random, seededRandom, systemRandom } from '../../src/base/random.ts';
 import { newId, type VolumeId } from '../../src/contracts/storage/ids.ts';
 import { checkpointCalls } from '../../src/features/checkpoints/questions.ts';
+import { localServices } from '../../src/server/services.ts';
 import type { CacheTier } from '../../src/store/cache/cache-tier.ts';
 import { MemoryCache } from '../../src/store/cache/memory-cache.ts';
 import { BucketView, recordingBucketChanges } from '../../src/store/catalog/bucket-view.ts';
@@ -23,7 +24,6 @@ import { ManifestNodes } from '../../src/store/object/content/manifest.ts';
 import { newConfirmationLimit } from '../../src/store/object/content/write-session.ts';
 import { defaultObjectLimits, type ObjectContext, type ObjectLimits } from '../../src/store/object/context.ts';
 import { TeamLimiter } from '../../src/store/object/limits/team-limiter.ts';
-import { createObjectStore } from '../../src/store/object/object-store.ts';
 import { ReadAhead, type ReadAheadOptions } from '../../src/store/object/read-ahead/read-ahead.ts';
 import { RunningWrites } from '../../src/store/object/running-writes.ts';
 import type { BucketOptions, ObjectStore } from '../../src/store/object/store.ts';
@@ -41,7 +41,7 @@ import { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';
 import { RecentChecksums } from '../../src/store/volume/read-block.ts';
 import type { Volume } from '../../src/store/volume/volume.ts';
 import { addFirstVolumes } from './first-volumes.ts';
-import { storeAsAsked } from './thread-store.ts';
+import { servicesAsAsked } from './thread-store.ts';
 
 export type MemoryStorageOptions = {
   /** Buffers that its volumes read into. */
@@ -81,6 +81,7 @@ export type MemoryStorageOptions = {
 export type MemoryStorage = {
   readonly clientKv: Kv;
   readonly kv: Kv;
+  readonly services: ReturnType<typeof localServices>;
   readonly store: ObjectStore;
   readonly registry: VolumeRegistry;
   readonly context: ObjectContext;
@@ -164,10 +165,12 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
   };
   const inventory = new BlockInventory(registry, clock);
   const repair = { kv, layouts, registry, read, room, clock, graceMs, inventory, queue: new QueueSummary(kv, clock) };
+  const services = servicesAsAsked(localServices(context));
   return {
     kv,
     clientKv: context.kv,
-    store: storeAsAsked(createObjectStore(context)),
+    services,
+    store: services.store,
     registry,
     context,
     repair,

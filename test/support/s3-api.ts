@@ -174,7 +174,7 @@ export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<Te
   await storage.store.createBucket('bucket', { set: { blockBytes: 2 ** 20 } });
   const records: RequestRecord[] = [];
   const parts = {
-    store: storage.store,
+    services: storage.services,
     clock,
     log: (record: RequestRecord) => void records.push(record),
     waiting: () => storage.context.memory.waiting,
@@ -186,17 +186,19 @@ export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<Te
   return new TestS3Api(storage, server, records, rest.tls?.cert);
 }
 
-type TestS3ApiParts = Pick<S3Options, 'store' | 'clock' | 'log'> & { readonly waiting: () => number };
+type TestS3ApiParts = Pick<MemoryStorage, 'services'> &
+  Pick<S3Options, 'clock' | 'log'> & { readonly waiting: () => number };
 type TestS3ApiChoices = Omit<TestS3ApiOptions, 'port' | 'clock' | 'kv' | 'isFormatted' | 'memory'>;
 
 function startHere(parts: TestS3ApiParts & Pick<S3Options, 'listen'>, choices: TestS3ApiChoices): Promise<HttpServer> {
+  const { store } = parts.services;
   return startS3({
     ...parts,
-    credentials: storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, store: parts.store }),
+    credentials: storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, store }),
     accountId: () => testAccountId,
     random: seededRandom(1),
     openHub,
-    ...bucketRules(parts.store),
+    ...bucketRules(store),
     ...choices,
   });
 }

@@ -24,7 +24,7 @@ export type ConsoleParts = KeyGateOptions &
     readonly signOn?: SignOnParts | undefined;
     /** The secret that seals cookies and sign-in links. All nodes of a site have the same one. */
     readonly secret: () => string;
-    readonly s3: Pick<S3Options, 'store' | 'log' | 'audit'> & {
+    readonly s3: Pick<S3Options, 'services' | 'log' | 'audit'> & {
       readonly region: string;
       readonly waiting: () => number;
     };

@@ -82,11 +82,6 @@ export function auditingAccess(store: ObjectStore, begin: BeginAccessChange): Wr
     checkpointProgress: store.checkpointProgress,
     freeQuota: store.freeQuota,
     findKeyChain: store.findKeyChain,
-    payForRequest: store.payForRequest,
-    payForBody: store.payForBody,
-    payForBytes: store.payForBytes,
-    chargeRequests: store.chargeRequests,
-    takeUploadPermit: store.takeUploadPermit,
     openPlan: store.openPlan,
   };
 }

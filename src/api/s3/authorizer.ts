@@ -45,7 +45,7 @@ import type { Client } from './trusted-proxies.ts';
 export type AuthorizerOptions = AuthenticatorOptions & {
   /** Returns the account that owns all buckets. It is compared with the header `x-amz-expected-bucket-owner`. */
   readonly accountId: () => string;
-  readonly store: ObjectStore;
+  readonly services: { readonly store: ObjectStore };
   /** Reads the policy and ACL of a bucket. If this option is missing, bucket policies and ACLs have no effect. */
   readonly accessOf?: AccessOf | undefined;
   readonly issuers?: KnownIssuers | undefined;
@@ -125,7 +125,7 @@ export class Authorizer {
     this.#clock = options.clock;
     this.#domains = options.domains ?? [];
     this.#accessOf = options.accessOf ?? (async () => ownerOnly);
-    this.#store = options.store;
+    this.#store = options.services.store;
     this.#edge = options.edge;
   }
 

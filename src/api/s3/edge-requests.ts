@@ -187,11 +187,6 @@ export function withoutDecryption(store: ObjectStore): Wrapper<ObjectStore> {
     listCheckpoints: store.listCheckpoints,
     latestCheckpoint: store.latestCheckpoint,
     checkpointProgress: store.checkpointProgress,
-    payForRequest: store.payForRequest,
-    payForBody: store.payForBody,
-    payForBytes: store.payForBytes,
-    chargeRequests: store.chargeRequests,
-    takeUploadPermit: store.takeUploadPermit,
     askMirror: store.askMirror,
     openPlan: store.openPlan,
     // A request with an edge's key is never forwarded; see `needsOwnCopy`.

@@ -45,10 +45,18 @@ async function start(roles: Partial<BucketSites>) {
         reachable.get(request.site)?.({ ...request, site: self }, ...rest) ??
         Promise.reject(new CopysetError('site.unreachable', 'the site is down')),
     };
+    const services = { ...storage.services, store };
     const records: RequestRecord[] = [];
     const credentials = storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, store });
     const log = (record: RequestRecord) => void records.push(record);
-    const api = { ...bucketRules(store), store, credentials, accountId: () => testAccountId, clock: systemClock, log };
+    const api = {
+      ...bucketRules(store),
+      services,
+      credentials,
+      accountId: () => testAccountId,
+      clock: systemClock,
+      log,
+    };
     reachable.set(self, forwardedS3(api));
     const server = await startS3({ ...api, random: seededRandom(1), listen: { host: '127.0.0.1', port: 0 } });
     onTestFinished(() => server.abort());

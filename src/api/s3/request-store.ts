@@ -12,6 +12,7 @@ import { type AclLimits, unlimited } from './authorizer.ts';
 import { hasEdgesKey, withoutDecryption } from './edge-requests.ts';
 import type { RequestHead } from './request.ts';
 import { inSameBuckets } from './same-buckets.ts';
+import type { S3Services } from './services.ts';
 
 type Request = {
   readonly head: RequestHead;
@@ -25,14 +26,14 @@ type Request = {
 
 /** Returns the store for one request to the S3 API or the hub. Most reads need only the first wrapper. */
 export function storeForRequest(
-  shared: ObjectStore,
+  services: S3Services,
   { head, identity, requester, limits, bucketIds, beginAccessChange }: Request,
 ): ObjectStore {
-  let store: ObjectStore = inSameBuckets(shared, bucketIds);
+  let store: ObjectStore = inSameBuckets(services.store, bucketIds);
   if (beginAccessChange !== undefined) store = auditingAccess(store, beginAccessChange);
   if (hasEdgesKey(head, identity)) store = withoutDecryption(store);
   if (limits !== unlimited) store = limitedStore(store, limits);
-  if (requester.limits?.requests !== undefined) store = chargingKeys(store, requester);
+  if (requester.limits?.requests !== undefined) store = chargingKeys(store, services.limitCalls, requester);
   return store;
 }
 
@@ -93,11 +94,6 @@ function limitedStore(store: ObjectStore, limits: AclLimits): Wrapper<ObjectStor
     // The server makes these calls for itself.
     freeQuota: store.freeQuota,
     findKeyChain: store.findKeyChain,
-    payForRequest: store.payForRequest,
-    payForBody: store.payForBody,
-    payForBytes: store.payForBytes,
-    chargeRequests: store.chargeRequests,
-    takeUploadPermit: store.takeUploadPermit,
     forward: store.forward,
     askMirror: store.askMirror,
     openPlan: store.openPlan,

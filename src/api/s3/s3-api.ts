@@ -9,7 +9,6 @@ import { plainAddress } from '../../base/net/ip-range.ts';
 import type { ByteSource } from '../../base/streams/byte-source.ts';
 import { canonicalPath, splitTarget } from '../../contracts/s3/sigv4/canonical.ts';
 import type { LimitCalls } from '../../store/object/limits/contract.ts';
-import type { ObjectStore } from '../../store/object/store.ts';
 import { type AuthorizedRequest, Authorizer, type AuthorizerOptions } from './authorizer.ts';
 import { expectEmpty, isPlain, Payload, readExpectedBody } from './body.ts';
 import { CrossOrigin, type CrossOriginOptions } from './cors.ts';
@@ -24,6 +23,7 @@ import { type Call, defaultRegion, type Reply } from './operation.ts';
 import { operations } from './operations/operations.ts';
 import type { RequestHead, Target } from './request.ts';
 import { storeForRequest } from './request-store.ts';
+import type { S3Services } from './services.ts';
 import { unverifiedAccessKeyId } from './signature/authenticate.ts';
 import type { StsCall, TokenService } from './sts/token-service.ts';
 import { charged, type Hold, type Transfer, TransferMemory } from './transfer-memory.ts';
@@ -31,7 +31,7 @@ import { TrustedProxies } from './trusted-proxies.ts';
 
 export type S3ApiOptions = AuthorizerOptions &
   CrossOriginOptions & {
-    readonly store: ObjectStore;
+    readonly services: S3Services;
     readonly limits: S3Limits;
     /** The region that is returned to clients; `us-east-1` by default. */
     readonly region?: string;
@@ -55,7 +55,7 @@ export class S3Api {
   readonly proxies: TrustedProxies;
   /** Undefined unless this server is an edge. */
   readonly routeAtEdge: ((head: RequestHead) => EdgeRoute) | undefined;
-  readonly #store: ObjectStore;
+  readonly #services: S3Services;
   readonly #limits: S3Limits;
   readonly #clock: Clock;
   readonly #region: string;
@@ -68,10 +68,10 @@ export class S3Api {
   #loadedHub: HubApi | undefined;
 
   constructor(options: S3ApiOptions) {
-    const { store, limits, edge } = options;
+    const { services, limits, edge } = options;
     this.#options = options;
     this.routeAtEdge = edge && ((head) => routeAtEdge(edge, head, this.#domains));
-    this.#store = store;
+    this.#services = services;
     this.#limits = limits;
     this.#clock = options.clock;
     this.#region = options.region ?? defaultRegion;
@@ -87,7 +87,7 @@ export class S3Api {
   }
 
   get limitCalls(): LimitCalls {
-    return this.#store;
+    return this.#services.limitCalls;
   }
 
   /** Runs the operation of an authorized request. No part of the body is read before this call. */
@@ -97,7 +97,8 @@ export class S3Api {
     refuseExposedKey(head.headers, authorized.client);
     const { body, hold } = this.#openBody(authorized, incoming);
     const beginAccessChange = incoming.audit?.beginAccessChange;
-    const store = storeForRequest(this.#store, { head, identity, requester, limits, bucketIds, beginAccessChange });
+    const request = { head, identity, requester, limits, bucketIds, beginAccessChange };
+    const store = storeForRequest(this.#services, request);
     const url = () => urlOf(authorized);
     const { headers } = head;
     const now = () => this.#clock.wallMs();
@@ -167,12 +168,12 @@ export class S3Api {
     bucket: string,
     options: CallOptions & { readonly hasFailed?: boolean },
   ): Promise<string | undefined> {
-    return (await this.#store.headBucket(bucket, { ...options, awaitsHome: true })).replicaOf?.home;
+    return (await this.#services.store.headBucket(bucket, { ...options, awaitsHome: true })).replicaOf?.home;
   }
 
   /** Sends the request to another site. `head` must be exactly what the client sent. */
   forward(head: RequestHead, sending: Omit<Sending, 'domains'>): Promise<Reply> {
-    return forward(this.#store, head, { ...sending, domains: this.#domains });
+    return forward(this.#services.store, head, { ...sending, domains: this.#domains });
   }
 
   /** The memory for a request body of up to `maxBytes` that is kept whole. `charged` connects the two. */

@@ -44,11 +44,6 @@ export function inSameBuckets(store: ObjectStore, bucketIds: BucketIds): Wrapper
     createBucket: store.createBucket,
     listBuckets: store.listBuckets,
     findKeyChain: store.findKeyChain,
-    payForRequest: store.payForRequest,
-    payForBytes: store.payForBytes,
-    chargeRequests: store.chargeRequests,
-    payForBody: store.payForBody,
-    takeUploadPermit: store.takeUploadPermit,
     // The other site authorizes the request itself, and the operator has named the mirror's bucket.
     forward: store.forward,
     askMirror: store.askMirror,

@@ -30,7 +30,7 @@ test("a team's questions take turns, and those of another team pass them", async
 test('every 100 checkpoints that are listed cost another request', async () => {
   const charges: number[] = [];
   const chargeRequests = async (_: unknown, requests: number) => void charges.push(requests);
-  const store = chargingKeys({ ...(await start()), chargeRequests }, { team: 'a', limits: { requests: 1 } });
+  const store = chargingKeys(await start(), { chargeRequests }, { team: 'a', limits: { requests: 1 } });
   await store.listCheckpoints('runs', { prefix: '' });
   expect(charges).toEqual([1]);
 });

@@ -57,12 +57,6 @@ export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrappe
     listBuckets: store.listBuckets,
     list: async (bucket, ...rest) => await store.list(served(bucket), ...rest),
     listVersions: async (bucket, ...rest) => await store.listVersions(served(bucket), ...rest),
-    // The limits of teams need no catalog.
-    payForRequest: store.payForRequest,
-    payForBody: store.payForBody,
-    payForBytes: store.payForBytes,
-    chargeRequests: store.chargeRequests,
-    takeUploadPermit: store.takeUploadPermit,
     // The edge's catalog lacks the records that these calls read.
     freeQuota: atUpstream,
     findKeyChain: atUpstream,

@@ -89,7 +89,7 @@ export class Hub implements HubApi {
     const bucketIds = new Map([[name, sites.id]]);
     if (isEdgesOwn) requireGranted(head, bucketIds);
     const rules = { bucketIds, limits: unlimited, beginAccessChange: route.isWrite && request.beginAccessChange };
-    const store = storeForRequest(this.#options.store, { head, identity, requester, ...rules });
+    const store = storeForRequest(this.#options.services, { head, identity, requester, ...rules });
     const forwarding = { route, name, sites, isEdgesOwn };
     const forwardToHome = () => this.#forward(request, forwarding);
     const { replicaOf } = sites;
@@ -183,10 +183,15 @@ export class Hub implements HubApi {
   }
 
   async #findSites(bucket: string, { head: { forwarded }, signal }: SideCall, isForStranger: boolean) {
-    const info = await this.#options.store.headBucket(bucket, { signal, isForStranger }).catch((error: unknown) => {
-      if (!isCopysetError(error, 'not_found')) throw error;
-      throw hubError('RepoNotFound', `There is no bucket ${bucket}. Create it with ${cmd`copyset mb s3://${bucket}`}`);
-    });
+    const info = await this.#options.services.store
+      .headBucket(bucket, { signal, isForStranger })
+      .catch((error: unknown) => {
+        if (!isCopysetError(error, 'not_found')) throw error;
+        throw hubError(
+          'RepoNotFound',
+          `There is no bucket ${bucket}. Create it with ${cmd`copyset mb s3://${bucket}`}`,
+        );
+      });
     const isFromStranger = forwarded && forwarded.edge === undefined && info.sites?.includes(forwarded.site) !== true;
     if (isFromStranger) throw hubError('Forbidden', `Bucket ${bucket} is not replicated to site ${forwarded.site}`);
     return info;

@@ -16,7 +16,7 @@ async function connect(more: Partial<ObjectStore> = {}) {
   const storage = await startMemoryStorage({ volumes: 3 });
   const { port1, port2 } = new MessageChannel();
   onTestFinished(() => port1.close());
-  const server = serveStore({ ...storage.store, ...more }, port2);
+  const server = serveStore({ ...storage.services, store: { ...storage.store, ...more } }, port2);
   const received: string[] = [];
   receiveAll<ServerMessage>(port1, ({ kind }) => received.push(kind));
   return { server, received, memory: storage.context.memory, store: connectStore(port1).store };

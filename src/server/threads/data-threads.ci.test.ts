@@ -75,7 +75,7 @@ async function start(threads: number, more: Partial<DataThreadsOptions> = {}): P
 function options(threads: number, more: Partial<DataThreadsOptions> = {}): DataThreadsOptions {
   return {
     threads,
-    store: storage.store,
+    services: storage.services,
     listen: anyPort,
     settings,
     clock: systemClock,

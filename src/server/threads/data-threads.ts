@@ -13,24 +13,16 @@ import type { AuditLog } from '../../base/observe/audit.ts';
 import type { AuditGate } from '../../base/observe/audit-gate.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { threadTime } from '../../base/teams/thread-time.ts';
-import type { ObjectStore } from '../../store/object/store.ts';
 import type { BlockThreads } from '../../store/rpc/blocks/block-threads.ts';
-import {
-  deserializeRecord,
-  type S3Settings,
-  type ServedAccount,
-  type ThreadCommand,
-  type ThreadData,
-  type ThreadReport,
-  type ThreadTask,
-} from '../start-on-store.ts';
+import { deserializeRecord, type S3Settings, type ServedAccount, type ThreadCommand, type ThreadData, type ThreadReport, type ThreadTask } from '../start-on-store.ts';
 import { deserializeError, Outbox, receiveAll } from './messages.ts';
 import { type StoreServer, serveStore } from './serve-store.ts';
+import type { Services } from '../services.ts';
 
 export type DataThreadsOptions = {
   readonly settings: S3Settings;
   readonly threads: number;
-  readonly store: ObjectStore;
+  readonly services: Services;
   /** Gets each thread for as long as it runs, for the block connections to other nodes or members. */
   readonly blockThreads?: BlockThreads | undefined;
   readonly listen: Address;
@@ -125,11 +117,11 @@ export class DataThreads implements HttpServer {
   }
 
   #start(): DataThread {
-    const { store, record, audit, threads, settings } = this.#options;
+    const { services, record, audit, threads, settings } = this.#options;
     const limits = divideLimits({ ...defaultS3Limits, ...this.#options.limits }, threads);
     const shared = { waiting: this.#waiting.buffer, notReady: this.#notReady.buffer };
     const task = { ...settings, ...this.#account, tls: this.#certificate, limits, ...shared, listen: this.address };
-    const thread = new DataThread(task, { store, audit, log: record });
+    const thread = new DataThread(task, { services, audit, log: record });
     this.threads.add(thread);
     void thread.ended.then(() => this.threads.delete(thread));
     void this.#useWhileRunning(thread);
@@ -207,7 +199,7 @@ export class DataThread {
 
   constructor(
     task: ThreadTask,
-    { store, audit, log }: Pick<DataThreadsOptions, 'store' | 'audit'> & { readonly log: S3Log },
+    { services, audit, log }: Pick<DataThreadsOptions, 'services' | 'audit'> & { readonly log: S3Log },
   ) {
     const { port1, port2 } = new MessageChannel();
     const { port1: blockPort, port2: blocks } = new MessageChannel();
@@ -216,7 +208,7 @@ export class DataThread {
     this.#audit = audit?.log;
     this.#log = log;
     this.#port = port1;
-    this.#calls = serveStore(store, port1);
+    this.#calls = serveStore(services, port1);
     this.#worker = new Worker(new URL('./thread-main.ts', import.meta.url), {
       workerData,
       transferList: [port2, blocks],

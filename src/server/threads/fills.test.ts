@@ -48,7 +48,7 @@ async function startSite(seed: number, kinds: string[]) {
   const startThread = () => {
     const own = time.clock();
     const [inMain, inThread] = delayingPorts(own, random, kinds);
-    return { clock: own, server: serveStore(storage.store, inMain), store: connectStore(inThread, own).store };
+    return { clock: own, server: serveStore(storage.services, inMain), store: connectStore(inThread, own).store };
   };
   return {
     ...storage,

@@ -61,7 +61,7 @@ test.runIf(libc).each([1, 2, 3])('no byte is wrong and everything is released, w
   const { storage, contents, segments } = await start(random);
   const download = async () => {
     const channel = delayedChannel(random);
-    const [server, remote] = [serveStore(storage.store, channel.port1), connectStore(channel.port2)];
+    const [server, remote] = [serveStore(storage.services, channel.port1), connectStore(channel.port2)];
     const key = pick(random, keys);
     const [first, last] = [random.integer(MiB), size - 1 - random.integer(MiB)];
     const reader = await remote.store.get('bucket', key, { range: { kind: 'from', first, last } });

@@ -1,6 +1,6 @@
 /**
  * The protocol between the data threads and the main thread. The store runs only in the main thread, so the data
- * threads (the clients) call its object API through messages.
+ * threads (the clients) call it and the other services (services.ts) through messages.
  *
  * 1. The client sends `call` with a new id. It can abort the call with `cancel`.
  * 2. To check a condition on the source of a copy, the main thread sends `ask`, and the client sends `answer`. It
@@ -15,10 +15,14 @@ import { CopysetError, type ErrorCode, type ErrorDetails, toCopysetError } from 
 import type { Announcement } from '../../store/object/announcement.ts';
 import type { BlockSpace } from '../../store/object/fill/block-space.ts';
 import type { Filled, FillRule } from '../../store/object/fill/contract.ts';
-import type { HashClaim, ObjectInfo, ObjectReader, ObjectStore } from '../../store/object/store.ts';
+import type { HashClaim, ObjectInfo, ObjectReader } from '../../store/object/store.ts';
 import type { Description, Outcome, PieceOptions } from '../../store/replica/piece.ts';
+import type { Services } from '../services.ts';
 
-export type Verb = keyof ObjectStore;
+type Contracts = { readonly [Name in keyof Services]-?: Required<NonNullable<Services[Name]>> };
+
+/** A method of one of the services. No two services have a method of the same name. */
+export type Verb = { [Name in keyof Contracts]: keyof Contracts[Name] }[keyof Contracts];
 
 /**
  * The result of `get`. The data of a small object is included. That of a larger object is borrowed under the
@@ -102,18 +106,16 @@ export type ServerMessage =
 /** Only the store's thread sets `toStandby`. The other options have their own messages. */
 type LocalOption = 'signal' | 'announce' | 'toStandby' | 'onTeam' | 'checkHash';
 
-/**
- * The number of arguments and the option names of a verb (a method of the store). Its last parameter is the options.
- */
-type VerbSignature<V extends Verb> =
-  Required<Parameters<NonNullable<ObjectStore[V]>>> extends [...infer Args, infer Options]
+/** The number of arguments and the names of all options. The last parameter of each method is its options. */
+type Signature<Method> = Method extends (...parameters: infer Given) => unknown
+  ? Required<Given> extends [...infer Args, infer Options]
     ? { readonly args: Args['length']; readonly options: Readonly<Record<Exclude<keyof Options, LocalOption>, true>> }
-    : never;
+    : never
+  : never;
 
-/**
- * For each verb, the number of arguments and the names of all options. The compiler compares both with `ObjectStore`.
- */
-export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
+type Signatures<Contract> = { readonly [Name in keyof Contract]: Signature<NonNullable<Contract[Name]>> };
+
+const storeVerbs: Signatures<Contracts['store']> = {
   createBucket: {
     args: 1,
     options: { set: true, classId: true, lifecycle: true, tags: true, acl: true, ownership: true, hasObjectLock: true },
@@ -209,11 +211,6 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   openPlan: { args: 1, options: { requester: true } },
   askMirror: { args: 1, options: {} },
   listUploads: { args: 2, options: { requester: true } },
-  payForRequest: { args: 1, options: {} },
-  payForBody: { args: 2, options: {} },
-  payForBytes: { args: 3, options: {} },
-  chargeRequests: { args: 2, options: {} },
-  takeUploadPermit: { args: 1, options: {} },
   acquireLock: { args: 1, options: { accessKey: true } },
   renewLock: { args: 1, options: {} },
   releaseLock: { args: 1, options: {} },
@@ -224,6 +221,23 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   checkpointProgress: { args: 2, options: { requester: true } },
   commitCheckpoint: { args: 2, options: { requester: true, origin: true, fence: true, encryption: true } },
 };
+
+/** The verbs of each service. The compiler compares them with its contract. */
+export const verbsOf: { readonly [Name in keyof Contracts]: Signatures<Contracts[Name]> } = {
+  store: storeVerbs,
+  limitCalls: {
+    payForRequest: { args: 1, options: {} },
+    payForBody: { args: 2, options: {} },
+    payForBytes: { args: 3, options: {} },
+    chargeRequests: { args: 2, options: {} },
+    takeUploadPermit: { args: 1, options: {} },
+  },
+};
+
+export const verbs: Readonly<Record<Verb, { readonly args: number; readonly options: object }>> = Object.assign(
+  {},
+  ...Object.values(verbsOf),
+);
 
 /** Selects the options that the verb knows. Callers may pass other fields, which cannot always be sent. */
 export function optionsOf(verb: Verb, given: object): object {

@@ -1,6 +1,6 @@
 /**
- * Serves the object store to other threads (the client is thread-store.ts). Runs the calls of one client, and frees its
- * resources when the client is gone.
+ * Serves the object store and the other services to other threads (the client is thread-store.ts). Runs the calls of
+ * one client, and frees its resources when the client is gone.
  */
 
 import { throwIfAborted } from '../../base/async/abort.ts';
@@ -12,7 +12,8 @@ import { runForTeam } from '../../base/teams/current-team.ts';
 import { threadTime } from '../../base/teams/thread-time.ts';
 import type { Announced } from '../../store/object/announcement.ts';
 import type { ForwardedReply } from '../../store/object/forwarded-request.ts';
-import type { HashChecking, ObjectReader, ObjectStore, ReadCondition } from '../../store/object/store.ts';
+import type { HashChecking, ObjectReader, ReadCondition } from '../../store/object/store.ts';
+import type { Services } from '../services.ts';
 import { RemoteFiller } from './fills.ts';
 import { BufferReceiver, BufferSender, newWindows } from './forwarded-bodies.ts';
 import { PieceLender } from './lent-pieces.ts';
@@ -27,6 +28,8 @@ import {
   receiveAll,
   type ServerMessage,
   serializeError,
+  type Verb,
+  verbsOf,
 } from './messages.ts';
 
 export type StoreServer = {
@@ -38,8 +41,8 @@ export type StoreServer = {
   close(reason: CopysetError): Promise<void>;
 };
 
-export function serveStore(store: ObjectStore, port: Port): StoreServer {
-  return new StoreListener(store, port);
+export function serveStore(services: Services, port: Port): StoreServer {
+  return new StoreListener(services, port);
 }
 
 /** Objects up to this size are sent with the result of `get`. */
@@ -60,15 +63,16 @@ type Running = {
 type PerCallMessage = Exclude<ClientMessage, { kind: 'call' }>;
 
 class StoreListener implements StoreServer {
-  readonly #store: ObjectStore;
+  readonly #methods: Readonly<Record<Verb, AnyVerb>>;
   readonly #outbox: Outbox<ServerMessage>;
   readonly #running = new CallTable<Running>();
   readonly #windows = newWindows();
   readonly #inFlight = new InFlight();
   #isClosed = false;
 
-  constructor(store: ObjectStore, port: Port) {
-    this.#store = store;
+  constructor(services: Services, port: Port) {
+    const names = Object.keys(verbsOf) as (keyof Services)[];
+    this.#methods = Object.assign({}, ...names.map((name) => services[name]));
     this.#outbox = new Outbox(port);
     receiveAll<ClientMessage>(port, (message) => this.#take(message));
   }
@@ -167,7 +171,7 @@ class StoreListener implements StoreServer {
   async #answer(call: CallMessage, running: Running): Promise<unknown> {
     const { verb, args } = call;
     const options = { ...call.options, ...this.#announceOf(call, running), signal: running.cancel.signal };
-    const run = this.#store[verb] as AnyVerb;
+    const run = this.#methods[verb];
     if (verb === 'get' || verb === 'openPlan')
       return this.#read(call, running, (await run(...args, options)) as ObjectReader);
     if (verb === 'putPart') return await run(...args, this.#bodyOf(call, running), options);

@@ -31,7 +31,7 @@ describe.runIf(libc !== undefined)('shared file ranges', () => {
       bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes },
     });
     const { port1, port2 } = new MessageChannel();
-    server = serveStore(storage.store, port2);
+    server = serveStore(storage.services, port2);
     remote = connectStore(port1);
     hangUp = () => port1.close();
     await storage.store.createBucket('bucket');

@@ -4,7 +4,7 @@ import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { KiB } from '../../base/units.ts';
 import { minPermits } from '../../store/object/limits/upload-permits.ts';
-import { createObjectStore } from '../../store/object/object-store.ts';
+import { localServices } from '../services.ts';
 import { serveStore } from './serve-store.ts';
 import { connectStore } from './thread-store.ts';
 
@@ -13,18 +13,18 @@ test('threads share the limits of a team, and a thread that ends gives its permi
   const connect = () => {
     const { port1, port2 } = new MessageChannel();
     onTestFinished(() => port1.close());
-    return { server: serveStore(createObjectStore(context), port1), store: connectStore(port2).store };
+    return { server: serveStore(localServices(context), port1), ...connectStore(port2) };
   };
   const [first, second] = [connect(), connect()];
   const member = { team: 'user:a', limits: { writeBytes: 256 * KiB } };
   for (let taken = 0; taken < minPermits; taken++) {
     const started = Promise.withResolvers<void>();
     const holdForever = () => new Promise<void>(() => started.resolve());
-    first.store.takeUploadPermit(member, { announce: holdForever }).catch(() => undefined);
+    first.limitCalls.takeUploadPermit(member, { announce: holdForever }).catch(() => undefined);
     await started.promise;
   }
   const waits: number[] = [];
-  const next = second.store.takeUploadPermit(member, { announce: async (waitedMs) => void waits.push(waitedMs) });
+  const next = second.limitCalls.takeUploadPermit(member, { announce: async (waitedMs) => void waits.push(waitedMs) });
   await second.store.listBuckets();
   expect(waits).toEqual([]);
   await first.server.close(new CopysetError('closed', 'the thread ended'));

@@ -57,7 +57,7 @@ function open({
   for (const each of [port, blocks]) each.on('message', addBallast);
   serveBlockSockets(blocks);
   const waitingHere = new Int32Array(waiting);
-  return startOnStore(connectStore(port).store, settings, {
+  return startOnStore(connectStore(port), settings, {
     log: (record) => reports.add({ kind: 'answered', record: serializeRecord(record) }),
     audit: { log: auditLog, includesWrites: auditsWrites },
     listen: { ...listen, isShared: true },

@@ -6,6 +6,7 @@ import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import type { PooledBuffer } from '../../base/streams/byte-source.ts';
 import type { Body, ObjectStore } from '../../store/object/store.ts';
+import { verbs, verbsOf } from './messages.ts';
 import { type StoreServer, serveStore } from './serve-store.ts';
 import { connectStore, type ThreadStore } from './thread-store.ts';
 
@@ -19,7 +20,7 @@ let hangUp: () => void;
 
 function connect(store: ObjectStore): void {
   const { port1, port2 } = new MessageChannel();
-  server = serveStore(store, port2);
+  server = serveStore({ ...storage.services, store }, port2);
   remote = connectStore(port1);
   hangUp = () => port1.close();
 }
@@ -71,6 +72,10 @@ function silentBody() {
 function failing(error: unknown): ObjectStore {
   return { ...storage.store, head: () => Promise.reject(error) };
 }
+
+test('no two services have a method of the same name', () => {
+  expect(Object.values(verbsOf).flatMap(Object.keys)).toEqual(Object.keys(verbs));
+});
 
 describe('errors', () => {
   test('arrive with code, details and cause', async () => {

@@ -1,7 +1,8 @@
 /**
- * The object API for threads that do not own the store. Each call is forwarded to the thread that owns it. A call waits
+ * The services for threads that do not own the store. Each call is forwarded to the thread that owns it. A call waits
  * for its result even after an abort, because the store may use the request body until then.
  */
+
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortedError, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { CallTable } from '../../base/async/call-table.ts';
@@ -13,14 +14,8 @@ import type { Announced } from '../../store/object/announcement.ts';
 import { checkHash } from '../../store/object/content/declared-hash.ts';
 import type { ForwardedReply, ForwardOptions } from '../../store/object/forwarded-request.ts';
 import { bodyFromPieces } from '../../store/object/send/read-pieces.ts';
-import type {
-  Body,
-  CopySource,
-  ObjectBody,
-  ObjectReader,
-  ObjectStore,
-  ReadCondition,
-} from '../../store/object/store.ts';
+import type { Body, CopySource, ObjectBody, ObjectReader, ReadCondition } from '../../store/object/store.ts';
+import type { Services } from '../services.ts';
 import { ServedFiller } from './fills.ts';
 import { BufferReceiver, BufferSender, newWindows } from './forwarded-bodies.ts';
 import { PieceBorrower } from './lent-pieces.ts';
@@ -38,17 +33,17 @@ import {
   serializeError,
   type Verb,
   verbs,
+  verbsOf,
 } from './messages.ts';
 
-export type ThreadStore = {
-  readonly store: ObjectStore;
+export type ThreadStore = Services & {
   /** Rejects all running and future calls with `reason`. */
   close(reason: CopysetError): void;
 };
 
 export function connectStore(port: Port, clock: Clock = systemClock): ThreadStore {
   const client = new StoreClient(port, clock);
-  return { store: client.verbs(), close: (reason) => client.close(reason) };
+  return { ...client.services(), close: (reason) => client.close(reason) };
 }
 
 /** The parts of a call that cannot be sent and stay in this thread. */
@@ -86,12 +81,11 @@ class StoreClient {
     receiveAll<ServerMessage>(port, (message) => this.#take(message));
   }
 
-  verbs(): ObjectStore {
-    const plain = Object.keys(verbs).map((verb) => [verb, this.#verb(verb as Verb)]);
-    const get: AnyVerb = async (...given) => this.#reader(...splitCall('get', given));
-    const openPlan: AnyVerb = async (...given) => this.#reader(...splitCall('openPlan', given));
-    const forward: AnyVerb = async (...given) => this.#forward(...splitCall('forward', given));
-    return { ...Object.fromEntries(plain), get, openPlan, forward } as ObjectStore;
+  services(): Services {
+    const connect = (signatures: object) =>
+      Object.fromEntries(Object.keys(signatures).map((verb) => [verb, this.#verb(verb as Verb)]));
+    const services = Object.entries(verbsOf).map(([name, signatures]) => [name, connect(signatures)]);
+    return Object.fromEntries(services) as Services;
   }
 
   close(reason: CopysetError): void {
@@ -106,6 +100,8 @@ class StoreClient {
   }
 
   #verb(verb: Verb): AnyVerb {
+    if (verb === 'get' || verb === 'openPlan') return async (...given) => this.#reader(...splitCall(verb, given));
+    if (verb === 'forward') return async (...given) => this.#forward(...splitCall(verb, given));
     return async (...given) => {
       const [request, local] = splitCall(verb, given);
       const [id, answer] = this.#call(request, local);

@@ -53,7 +53,6 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
   });
   return {
     ...appLocks(context),
-    ...context.teamLimiter.calls,
     ...(context.checkpointCalls?.(context) ?? withoutCheckpoints),
     createBucket: (name, options = {}) => createBucket(context, name, options),
     changeBucket: (name, change, options = {}) => changeBucket(context, name, { ...options, change }),

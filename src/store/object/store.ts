@@ -54,7 +54,6 @@ import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest }
 import type { RemoteBody } from './fill/contract.ts';
 import type { ServerCalls } from './forwarded-request.ts';
 import type { Expiring, WithLifecycle } from './lifecycle-info.ts';
-import type { LimitCalls } from './limits/contract.ts';
 import type { ReadPlan } from './read-plan.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
 import type { WithStandby } from './standby-transfer.ts';
@@ -431,7 +430,7 @@ export type CommitOptions = CallOptions &
 
 export type StoreCheckpointCalls = CheckpointCalls<CallOptions & Charged, CommitOptions>;
 
-export type ObjectStore = AppLocks & StoreCheckpointCalls & LimitCalls & ServerCalls & ObjectCalls;
+export type ObjectStore = AppLocks & StoreCheckpointCalls & ServerCalls & ObjectCalls;
 
 /** No call of a store may depend on `this`, because wrappers pass the calls on as plain functions. */
 type ObjectCalls = {

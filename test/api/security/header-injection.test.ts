@@ -74,9 +74,9 @@ describe('between sites', () => {
   const sender = { site: 'west', requestId: 'ID', domains: [], clientAddress: '127.0.0.1', isSecure: false };
   const noBody = async function* () {};
 
-  function homeOf({ storage: { store } }: TestS3Api) {
+  function homeOf({ storage: { store, services } }: TestS3Api) {
     const access = { credentials: rootCredentials(testKey), accountId: () => testAccountId, ...bucketRules(store) };
-    return forwardedS3({ ...access, store, clock: systemClock, log: () => undefined });
+    return forwardedS3({ ...access, services, clock: systemClock, log: () => undefined });
   }
 
   test.each<Partial<ForwardedRequest>>([

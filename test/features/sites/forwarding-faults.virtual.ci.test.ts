@@ -42,7 +42,7 @@ async function startSite(bucket: Partial<BucketInfo>) {
   const record = (request: RequestRecord) => void site.records.push(request);
   const api = {
     ...bucketRules(store),
-    store,
+    services: { ...storage.services, store },
     credentials,
     accountId: () => testAccountId,
     clock,
@@ -82,11 +82,14 @@ async function start() {
   });
   const server = await startS3({
     ...replica.api,
-    store: {
-      ...replica.api.store,
-      forward: (...request) => {
-        progress.forwarded += 1;
-        return forward(...request);
+    services: {
+      ...replica.api.services,
+      store: {
+        ...replica.api.services.store,
+        forward: (...request) => {
+          progress.forwarded += 1;
+          return forward(...request);
+        },
       },
     },
     random: seededRandom(1),

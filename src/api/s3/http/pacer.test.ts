@@ -90,7 +90,7 @@ test('bytes that left the page cache before they were sent are paid for only onc
   const member = { team: key.accessKeyId, limits: { readBytes: MiB } };
   const timing = { clock: systemClock, maxWaitMs: 0 };
   const connection = transport as unknown as Transport;
-  const sink = new Pacer(api.storage.store, member, connection, timing).pace(connection);
+  const sink = new Pacer(api.storage.services.limitCalls, member, connection, timing).pace(connection);
   time.flow();
   for (let round = 0; round < 160; round++) {
     expect(await sink.sendFile?.({ fd: -1, position: 0, bytes: MiB / 16 })).toBe(0);
@@ -141,7 +141,7 @@ test('a small upload waits before it takes memory', async () => {
 test('ten large uploads run at the lowest limit, and those that end pass their permits on', async () => {
   const { api, time, ask, begin } = await start({ writeBytes: MiB }, { limits: { maxWaitMs: 50 } });
   // The debt keeps the uploads waiting for the limit, so that none is idle.
-  await api.storage.store.payForBody({ team: 'user:team', limits: { writeBytes: MiB } }, 2 * MiB);
+  await api.storage.services.limitCalls.payForBody({ team: 'user:team', limits: { writeBytes: MiB } }, 2 * MiB);
   const running = [];
   for (let at = 0; at < 10; at++) {
     const connection = await begin('PUT', '/bucket/key', uploadOf(MiB + 1));
@@ -183,7 +183,9 @@ test.each([
     return othersEnd.promise;
   };
   const member = { team: 'user:team', limits: undefined };
-  const permits = Array.from({ length: 10 }, () => api.storage.store.takeUploadPermit(member, { announce }));
+  const permits = Array.from({ length: 10 }, () =>
+    api.storage.services.limitCalls.takeUploadPermit(member, { announce }),
+  );
   await until('the others have all permits', () => others === 10, { pollMs: 5 });
   paused.send(content.subarray(sent, 2 * MiB));
   expect((await paused.receive()).status).toBe(200);

@@ -161,12 +161,6 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     forward: store.forward,
     askMirror: store.askMirror,
     openPlan: store.openPlan,
-    // The limits of teams concern no bucket.
-    payForRequest: store.payForRequest,
-    payForBody: store.payForBody,
-    payForBytes: store.payForBytes,
-    chargeRequests: store.chargeRequests,
-    takeUploadPermit: store.takeUploadPermit,
   };
 }
 

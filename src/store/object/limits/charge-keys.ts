@@ -1,8 +1,10 @@
 /** A request that lists or deletes many keys costs more than others, so it counts as several requests. */
+
 import { isCopysetError } from '../../../base/errors.ts';
 import type { Membership } from '../../../base/teams/team.ts';
 import type { Wrapper } from '../../../base/wrapper.ts';
 import type { ObjectStore } from '../store.ts';
+import type { LimitCalls } from './contract.ts';
 
 const keysPerRequest = 100;
 /** A delete marker or an old version that a listing passes over is read, but not sent. */
@@ -10,20 +12,27 @@ const hiddenPerKey = 4;
 /** An interrupted listing does not report what it has read, so it costs as much as a full page. */
 const requestsPerInterruption = 10;
 
-/** Returns the store for one request. The charge delays the team's next requests, and never this one. */
-export function chargingKeys(store: ObjectStore, member: Membership): Wrapper<ObjectStore> {
+type Charging = Pick<LimitCalls, 'chargeRequests'>;
+
+/** Counts the keys of one request. The charge delays the team's next requests, and never this one. */
+function keyCounter({ chargeRequests }: Charging, member: Membership) {
   let unchargedKeys = 0;
-  const charge = async <T>(work: Promise<T>, countKeys: (result: T) => number): Promise<T> => {
+  return async <T>(work: Promise<T>, countKeys: (result: T) => number): Promise<T> => {
     const result = await work;
     unchargedKeys += countKeys(result);
     const requests = Math.floor(unchargedKeys / keysPerRequest);
     unchargedKeys %= keysPerRequest;
-    if (requests > 0) await store.chargeRequests(member, requests);
+    if (requests > 0) await chargeRequests(member, requests);
     return result;
   };
+}
+
+/** Returns the store for one request. */
+export function chargingKeys(store: ObjectStore, limitCalls: Charging, member: Membership): Wrapper<ObjectStore> {
+  const charge = keyCounter(limitCalls, member);
   const chargeInterruption = async (error: unknown) => {
     if (isCopysetError(error, 'request.aborted', 'timeout'))
-      await store.chargeRequests(member, requestsPerInterruption);
+      await limitCalls.chargeRequests(member, requestsPerInterruption);
     throw error;
   };
   return {
@@ -69,11 +78,6 @@ export function chargingKeys(store: ObjectStore, member: Membership): Wrapper<Ob
     renewLock: store.renewLock,
     releaseLock: store.releaseLock,
     // These calls list and delete nothing in this store.
-    payForRequest: store.payForRequest,
-    payForBody: store.payForBody,
-    payForBytes: store.payForBytes,
-    chargeRequests: store.chargeRequests,
-    takeUploadPermit: store.takeUploadPermit,
     forward: store.forward,
     askMirror: store.askMirror,
     openPlan: store.openPlan,

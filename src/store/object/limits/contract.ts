@@ -1,6 +1,6 @@
 /**
- * The calls through which requests keep to the limits of their team. They belong to the object API, so that all S3
- * threads of a node use the same token buckets. Teams without limits need none of them. The calls wait as long as
+ * The calls through which requests keep to the limits of their team. All S3 threads of a node call the main thread,
+ * so they use the same token buckets. Teams without limits need none of them. The calls wait as long as
  * necessary, and reject only if their signal aborts.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';

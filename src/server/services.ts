@@ -1,0 +1,43 @@
+/**
+ * Assembles the contracts through which requests reach a site. An edge has its own; see features/edge/edge-store.ts.
+ */
+
+import type { S3Services } from '../api/s3/services.ts';
+import type { Mirror } from '../features/hub/mirror/mirror.ts';
+import type { Sites } from '../features/sites/admin/parts.ts';
+import type { ObjectContext } from '../store/object/context.ts';
+import { createObjectStore } from '../store/object/object-store.ts';
+import type { Storage } from '../store/startup/storage.ts';
+
+/** Everything that a data thread may call in the main thread. */
+export type Services = S3Services;
+
+/** The services of a site that knows of no other sites. */
+export function localServices(context: ObjectContext) {
+  return {
+    store: createObjectStore(context),
+    limitCalls: context.teamLimiter.calls,
+  } satisfies Services;
+}
+
+export type ServiceSources = {
+  readonly storage: Pick<Storage, 'context' | 'clientKv'>;
+  readonly sites: Pick<Sites, 'forward' | 'replication'>;
+  readonly mirror?: Mirror | undefined;
+};
+
+/**
+ * The services for the S3 API, the admin API, the console and the hub. Their calls wait for other sites if necessary.
+ */
+export function servicesOf({ storage, sites, mirror }: ServiceSources, { canForward = true } = {}): Services {
+  const { replication } = sites;
+  const local = localServices({ ...storage.context, kv: storage.clientKv });
+  return {
+    store: replication.guard({
+      ...local.store,
+      forward: canForward ? sites.forward : undefined,
+      askMirror: mirror?.answer.bind(mirror),
+    }),
+    limitCalls: local.limitCalls,
+  };
+}
