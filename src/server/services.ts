@@ -3,6 +3,7 @@
  */
 
 import type { S3Services } from '../api/s3/services.ts';
+import type { MirrorService } from '../features/hub/mirror/contract.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
 import type { Sites } from '../features/sites/admin/parts.ts';
 import type { ObjectContext } from '../store/object/context.ts';
@@ -10,7 +11,10 @@ import { createObjectStore } from '../store/object/object-store.ts';
 import type { Storage } from '../store/startup/storage.ts';
 
 /** Everything that a data thread may call in the main thread. */
-export type Services = S3Services;
+export type Services = S3Services & {
+  /** Set if a bucket mirrors another hub. */
+  readonly mirror?: MirrorService | undefined;
+};
 
 /** The services of a site that knows of no other sites. */
 export function localServices(context: ObjectContext) {
@@ -33,11 +37,9 @@ export function servicesOf({ storage, sites, mirror }: ServiceSources, { canForw
   const { replication } = sites;
   const local = localServices({ ...storage.context, kv: storage.clientKv });
   return {
-    store: replication.guard({
-      ...local.store,
-      forward: canForward ? sites.forward : undefined,
-      askMirror: mirror?.answer.bind(mirror),
-    }),
+    store: replication.guard(local.store),
     limitCalls: local.limitCalls,
+    forwarder: canForward ? { forward: sites.forward } : undefined,
+    mirror: mirror && { askMirror: (message, options) => mirror.answer(message, options) },
   };
 }

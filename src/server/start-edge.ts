@@ -114,8 +114,7 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
     log,
     runner,
   });
-  const { store, view } = edge;
-  const services = { store, limitCalls: context.teamLimiter.calls };
+  const { services, view } = edge;
   const parts = { services, context, monitoring, blockThreads, limits: shares.s3Api, options };
   const s3 = await serveClients(parts, s3SettingsOf(options, { ...token, publicMaxAgeMs }, view.served));
   stack.defer(() => s3.drain(options.drainTimeoutMs));

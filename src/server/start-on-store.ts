@@ -15,7 +15,7 @@ import { systemClock } from '../base/clock.ts';
 import type { AuditEntry, AuditRoom } from '../base/observe/audit.ts';
 import { systemRandom } from '../base/random.ts';
 import { type ServedView, servedAgeMs } from '../features/edge/served-view.ts';
-import type { MirrorSettings } from '../features/hub/mirror/contract.ts';
+import type { MirrorClient, MirrorSettings } from '../features/hub/mirror/contract.ts';
 import { type AccessKey, type Credentials, storeCredentials } from '../store/access/credentials.ts';
 import { type EdgeSecret, readerKeyOf, readerOf } from '../store/access/edge-keys.ts';
 import type { Services } from './services.ts';
@@ -64,7 +64,7 @@ export async function startOnStore(
 }
 
 /** Loads the code of the hub, which most stores never need. */
-export async function openHub(s3Api: S3Api, options: S3ApiOptions, mirror?: MirrorSettings): Promise<HubApi> {
+export async function openHub(s3Api: S3Api, options: S3ApiOptions, mirror?: MirrorClient): Promise<HubApi> {
   return new (await import('../features/hub/hub.ts')).Hub(s3Api, options, mirror);
 }
 
@@ -94,7 +94,8 @@ export function apiOnStore(
     },
     clock: systemClock,
     random: systemRandom,
-    openHub: (s3Api, options) => openHub(s3Api, options, mirror),
+    openHub: (s3Api, options) =>
+      openHub(s3Api, options, mirror && { ...mirror, ...present(services.mirror, 'the mirror') }),
   };
   const setAccount = (account: ServedAccount) => {
     current = open(account);

@@ -63,9 +63,6 @@ export function auditingAccess(store: ObjectStore, begin: BeginAccessChange): Wr
     renewLock: store.renewLock,
     releaseLock: store.releaseLock,
     commitCheckpoint: store.commitCheckpoint,
-    // The other site and the mirror record their own changes.
-    forward: store.forward,
-    askMirror: store.askMirror,
     // These calls change no object.
     get: store.get,
     head: store.head,
@@ -82,6 +79,5 @@ export function auditingAccess(store: ObjectStore, begin: BeginAccessChange): Wr
     checkpointProgress: store.checkpointProgress,
     freeQuota: store.freeQuota,
     findKeyChain: store.findKeyChain,
-    openPlan: store.openPlan,
   };
 }

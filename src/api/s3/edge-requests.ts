@@ -187,10 +187,6 @@ export function withoutDecryption(store: ObjectStore): Wrapper<ObjectStore> {
     listCheckpoints: store.listCheckpoints,
     latestCheckpoint: store.latestCheckpoint,
     checkpointProgress: store.checkpointProgress,
-    askMirror: store.askMirror,
-    openPlan: store.openPlan,
-    // A request with an edge's key is never forwarded; see `needsOwnCopy`.
-    forward: store.forward,
   };
 }
 

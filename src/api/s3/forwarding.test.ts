@@ -41,11 +41,11 @@ async function start(roles: Partial<BucketSites>) {
       ...storage.store,
       put: (...call) => hooks.beforeWrite(call[1]).then(() => storage.store.put(...call)),
       delete: (...call) => hooks.beforeWrite(call[1]).then(() => storage.store.delete(...call)),
-      forward: (request, ...rest) =>
-        reachable.get(request.site)?.({ ...request, site: self }, ...rest) ??
-        Promise.reject(new CopysetError('site.unreachable', 'the site is down')),
     };
-    const services = { ...storage.services, store };
+    const forward: Forward = (request, ...rest) =>
+      reachable.get(request.site)?.({ ...request, site: self }, ...rest) ??
+      Promise.reject(new CopysetError('site.unreachable', 'the site is down'));
+    const services = { ...storage.services, store, forwarder: { forward } };
     const records: RequestRecord[] = [];
     const credentials = storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, store });
     const log = (record: RequestRecord) => void records.push(record);

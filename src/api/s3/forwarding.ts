@@ -16,9 +16,8 @@ import type { ByteSource, PooledBuffer } from '../../base/streams/byte-source.ts
 import { copiesOf } from '../../base/streams/byte-stages.ts';
 import { currentTeam } from '../../base/teams/current-team.ts';
 import { KiB } from '../../base/units.ts';
-import type { ForwardedRequest, ForwardOptions } from '../../store/object/forwarded-request.ts';
+import type { ForwardedRequest, Forwarder, ForwardOptions } from '../../store/object/forwarded-request.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';
-import type { ObjectStore } from '../../store/object/store.ts';
 import type { Policies } from './bucket-policies.ts';
 import { s3Error } from './errors.ts';
 import { writeConditions } from './fields/conditions.ts';
@@ -202,20 +201,20 @@ export type Sending = Destination &
 const smallBodyBytes = 256 * KiB;
 
 /** Resolves with the other site's reply. Rejects with a message that names the site if there is no reply. */
-export async function forward(store: ObjectStore, head: RequestHead, sending: Sending): Promise<Reply> {
+export async function forward(forwarder: Forwarder | undefined, head: RequestHead, sending: Sending): Promise<Reply> {
   const { isHome, isUpstream, changes, changedKey, asksForLock, ...rest } = sending;
   const { team, onTeam, likelyClient, signal, source, ...origin } = rest;
-  const openPlan = isUpstream ? store.openPlan : undefined;
+  const openPlan = isUpstream ? forwarder?.openPlan : undefined;
   const acceptsPlan = (openPlan !== undefined && head.method === 'GET') || undefined;
   const request = { ...origin, method: head.method, target: head.target, headers: head.headers.raw(), acceptsPlan };
   try {
-    if (store.forward === undefined) throw new CopysetError('site.unreachable', 'This site is in no group');
+    if (forwarder === undefined) throw new CopysetError('site.unreachable', 'This site is in no group');
     const when = whenToSend(head.headers);
     // A stranger's request must not occupy the link while the other site waits for what its decision needs.
     const readsAhead = team === undefined && (when === 'at once' || (when === 'on request' && hasFormBody(head)));
     const sent = readsAhead ? await readAhead(source, maxFieldBytes) : copiesOf(source);
     const options = { changes, changedKey, asksForLock, team, onTeam, likelyClient, signal, body: when };
-    const { status, headers, body, plan } = await store.forward(request, sent, options);
+    const { status, headers, body, plan } = await forwarder.forward(request, sent, options);
     // An invalid header from the other site could split the response.
     const valid = Object.entries(headers).filter(([name, value]) => isHeaderName(name) && isHeaderValue(value));
     const reply = { status, headers: Object.fromEntries(valid) };

@@ -94,8 +94,5 @@ function limitedStore(store: ObjectStore, limits: AclLimits): Wrapper<ObjectStor
     // The server makes these calls for itself.
     freeQuota: store.freeQuota,
     findKeyChain: store.findKeyChain,
-    forward: store.forward,
-    askMirror: store.askMirror,
-    openPlan: store.openPlan,
   };
 }

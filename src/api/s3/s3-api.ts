@@ -173,7 +173,7 @@ export class S3Api {
 
   /** Sends the request to another site. `head` must be exactly what the client sent. */
   forward(head: RequestHead, sending: Omit<Sending, 'domains'>): Promise<Reply> {
-    return forward(this.#services.store, head, { ...sending, domains: this.#domains });
+    return forward(this.#services.forwarder, head, { ...sending, domains: this.#domains });
   }
 
   /** The memory for a request body of up to `maxBytes` that is kept whole. `charged` connects the two. */

@@ -44,9 +44,5 @@ export function inSameBuckets(store: ObjectStore, bucketIds: BucketIds): Wrapper
     createBucket: store.createBucket,
     listBuckets: store.listBuckets,
     findKeyChain: store.findKeyChain,
-    // The other site authorizes the request itself, and the operator has named the mirror's bucket.
-    forward: store.forward,
-    askMirror: store.askMirror,
-    openPlan: store.openPlan,
   };
 }

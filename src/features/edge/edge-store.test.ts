@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
-import { createEdgeStore } from './edge-store.ts';
+import { edgeServices } from './edge-store.ts';
 
 test("an edge's store refers writes to the upstream, and reads of a bucket that it has not listed", async () => {
   const { context, store } = await startMemoryStorage({ volumes: 3 });
@@ -9,7 +9,7 @@ test("an edge's store refers writes to the upstream, and reads of a bucket that 
   await store.createBucket(bucket);
   // Only downloads use the fetcher.
   const deps = { context, fetcher: undefined as never, freeBytes: () => 0, serves: () => false };
-  const edge = createEdgeStore(deps, () => expect.unreachable('only the S3 API forwards requests'));
+  const { store: edge } = edgeServices(deps, () => expect.unreachable('only the S3 API forwards requests'));
   const calls = [
     () => edge.get(bucket, key),
     () => edge.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1 }),

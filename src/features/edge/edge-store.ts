@@ -10,10 +10,11 @@ import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { readableOf, storedBytes, storedRange, withCipher } from '../../store/object/encryption/read-plain.ts';
-import type { Forward } from '../../store/object/forwarded-request.ts';
+import type { Forward, Forwarder } from '../../store/object/forwarded-request.ts';
 import { infoOf, resolveReadRange } from '../../store/object/info.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
 import { findObject, foundInfo } from '../../store/object/objects.ts';
+import type { ReadPlan } from '../../store/object/read-plan.ts';
 import { bodyFromPieces } from '../../store/object/send/read-pieces.ts';
 import type { GetOptions, ObjectPath, ObjectReader, ObjectStore } from '../../store/object/store.ts';
 import { Download, type Read } from './download.ts';
@@ -35,15 +36,19 @@ function needsUpstream(): never {
   throw new CopysetError('site.not_home', "Only the edge's upstream can serve this request");
 }
 
-export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrapper<ObjectStore> {
+const atUpstream = async () => needsUpstream();
+
+/** Returns the contracts on which the S3 API of an edge is built. */
+export function edgeServices(parts: EdgeStoreParts, forward: Forward) {
+  const { context } = parts;
+  const reads = new Reads(parts);
+  const forwarder: Forwarder = { forward, openPlan: (plan, options = {}) => openPlan(context, reads, plan, options) };
+  return { store: edgeStore(parts, reads), limitCalls: context.teamLimiter.calls, forwarder };
+}
+
+function edgeStore(parts: EdgeStoreParts, reads: Reads): Wrapper<ObjectStore> {
   const { context } = parts;
   const store = createObjectStore(context);
-  const atUpstream = async () => needsUpstream();
-  const reads = new Reads(parts);
-  const chargedTo = ({ requester, signal }: GetOptions) => ({
-    memory: requester === undefined ? context.memory : context.memory.forRequester(requester),
-    signal,
-  });
   // Another thread may have routed the request by a view that has just changed.
   const served = (bucket: string) => (parts.serves(bucket) ? bucket : needsUpstream());
   const find = async (path: ObjectPath, options: Parameters<ObjectStore['head']>[2] = {}) => {
@@ -67,7 +72,7 @@ export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrappe
     listCheckpoints: atUpstream,
     latestCheckpoint: atUpstream,
     checkpointProgress: atUpstream,
-    // An edge changes nothing itself, and has no mirror.
+    // An edge changes nothing itself.
     createBucket: atUpstream,
     changeBucket: atUpstream,
     deleteBucket: atUpstream,
@@ -84,36 +89,44 @@ export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrappe
     renewLock: atUpstream,
     releaseLock: atUpstream,
     commitCheckpoint: atUpstream,
-    askMirror: undefined,
-    forward,
     head: async (bucket, key, options) => (await find({ bucket: served(bucket), key }, options)).info,
     get: async (bucket, key, options = {}) => {
       const { found, info } = await find({ bucket: served(bucket), key }, options);
       const located = { bucket: found.bucket.record.id, version: found.version.record };
       const range = resolveReadRange(options.range, info);
-      return reads.open({ ...located, path: { bucket, key }, info, range, ...chargedTo(options) });
-    },
-    openPlan: async (plan, options = {}) => {
-      const { bucket, bucketName, version, pass, contentKey, from, to } = plan;
-      const { storedBytesBefore = 0, storedBytesAfter = 0 } = plan;
-      const readable = readableOf(version, contentKey);
-      const inParts = storedRange(readable, { from, to });
-      // The cache and the other members see only the stored bytes. The content key does not leave this function.
-      const stored = await reads.open({
-        bucket,
-        pass,
-        version: { ...version, bytes: storedBytesBefore + storedBytes(version) + storedBytesAfter },
-        path: { bucket: bucketName, key: version.key },
-        info: infoOf(version, undefined),
-        range: { from: storedBytesBefore + inParts.from, to: storedBytesBefore + inParts.to },
-        ...chargedTo(options),
-      });
-      const { cipher } = readable;
-      if (cipher === undefined) return stored;
-      const pieces = () => withCipher(cipher, { from, to }, stored.pieces());
-      return { info: stored.info, range: { from, to }, ...bodyFromPieces(pieces, context.clock) };
+      return reads.open({ ...located, path: { bucket, key }, info, range, ...chargedTo(context, options) });
     },
   };
+}
+
+async function openPlan(
+  context: ObjectContext,
+  reads: Reads,
+  plan: ReadPlan,
+  options: GetOptions,
+): Promise<ObjectReader> {
+  const { bucket, bucketName, version, pass, contentKey, from, to } = plan;
+  const { storedBytesBefore = 0, storedBytesAfter = 0 } = plan;
+  const readable = readableOf(version, contentKey);
+  const inParts = storedRange(readable, { from, to });
+  // The cache and the other members see only the stored bytes. The content key does not leave this function.
+  const stored = await reads.open({
+    bucket,
+    pass,
+    version: { ...version, bytes: storedBytesBefore + storedBytes(version) + storedBytesAfter },
+    path: { bucket: bucketName, key: version.key },
+    info: infoOf(version, undefined),
+    range: { from: storedBytesBefore + inParts.from, to: storedBytesBefore + inParts.to },
+    ...chargedTo(context, options),
+  });
+  const { cipher } = readable;
+  if (cipher === undefined) return stored;
+  const pieces = () => withCipher(cipher, { from, to }, stored.pieces());
+  return { info: stored.info, range: { from, to }, ...bodyFromPieces(pieces, context.clock) };
+}
+
+function chargedTo({ memory }: ObjectContext, { requester, signal }: GetOptions) {
+  return { memory: requester === undefined ? memory : memory.forRequester(requester), signal };
 }
 
 class Reads {

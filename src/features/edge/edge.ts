@@ -1,5 +1,4 @@
 /** Connects the parts of an edge. docs/design/edges.md explains the design. */
-
 import { jobIssues } from '../../api/admin/failing-jobs.ts';
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -13,14 +12,13 @@ import { type Issue, issue, messagesOf } from '../../contracts/admin/issues.ts';
 import type { Disk } from '../../store/disk/disk.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';
-import type { ObjectStore } from '../../store/object/store.ts';
 import { VerifiedPlaces } from '../../store/replica/cached-copies.ts';
 import { Downloader } from '../sites/blocks/download.ts';
 import { WindowMemory } from '../sites/blocks/window.ts';
 import { forwardToHomes } from '../sites/requests/forward.ts';
 import { EdgeBases } from './bases.ts';
 import { BlockCache } from './block-cache.ts';
-import { createEdgeStore } from './edge-store.ts';
+import { edgeServices } from './edge-store.ts';
 import { Fetcher } from './fetcher.ts';
 import { memberHandlers } from './fleet/handlers.ts';
 import { type MemberSettings, Membership, refuseFormerMember } from './fleet/membership.ts';
@@ -47,7 +45,7 @@ export type EdgeOptions = UpstreamOptions & {
 };
 
 export type Edge = Pick<EdgeService, 'warmEdge'> & {
-  readonly store: ObjectStore;
+  readonly services: ReturnType<typeof edgeServices>;
   readonly view: Pick<View, 'served' | 'onServed'>;
   status(): Omit<StatusAtEdge, 'version' | 'endpoint' | 'metrics' | 'front'>;
   readonly evictedBytes: () => number;
@@ -124,7 +122,7 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   const freeBytes = () => budgetBytes - pins.space.takenBytes;
   const serves = (bucket: string) => view.ageMsOf(bucket) !== undefined;
   return {
-    store: createEdgeStore({ context, fetcher, freeBytes, serves }, forwardFrom(deps, options)),
+    services: edgeServices({ context, fetcher, freeBytes, serves }, forwardFrom(deps, options)),
     view,
     status: () => statusOf(deps),
     evictedBytes: () => cache.evictedBytes,

@@ -33,7 +33,7 @@ import { DocumentCache } from './document-cache.ts';
 import { errorReply, hubError, isHubError } from './errors.ts';
 import { HubBucket, readBytes } from './hub-bucket.ts';
 import { type AskHome, questionOf } from './mirror/at-replica.ts';
-import type { MirrorSettings } from './mirror/contract.ts';
+import type { MirrorClient } from './mirror/contract.ts';
 import { MirroredReads } from './mirror/mirrored-reads.ts';
 import { Permissions } from './permissions.ts';
 import { bodyBytes } from './request-lines.ts';
@@ -49,7 +49,7 @@ export class Hub implements HubApi {
   readonly #documents = new DocumentCache();
   readonly #mirror: MirroredReads | undefined;
 
-  constructor(api: S3Api, options: S3ApiOptions, mirror?: MirrorSettings) {
+  constructor(api: S3Api, options: S3ApiOptions, mirror?: MirrorClient) {
     this.#mirror = mirror && new MirroredReads(mirror);
     this.#api = api;
     this.#memory = newHubMemory(options.clock, options.limits.maxWaitMs);
@@ -115,7 +115,7 @@ export class Hub implements HubApi {
         clock,
         limits,
         namespaces: sites.hubNamespaces ?? noNamespaces,
-        mirror: this.#mirror?.settingsFor(name),
+        mirror: this.#mirror?.clientFor(name),
         source,
         signal,
         outcome,

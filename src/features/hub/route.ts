@@ -16,7 +16,7 @@ import type { StepBudget } from '../../contracts/policy/step-budget.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';
 import type { HubBucket } from './hub-bucket.ts';
-import type { MirroredFile, MirrorSettings } from './mirror/contract.ts';
+import type { MirrorClient, MirroredFile } from './mirror/contract.ts';
 
 export type Route = {
   /** The name of the operation in logs and metrics. It begins with `Hub`. */
@@ -56,7 +56,7 @@ export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad' 
   /** The list of namespaces when the request arrived. */
   readonly namespaces: HubNamespaces;
   /** Set if this server has an upstream for the bucket. */
-  readonly mirror: MirrorSettings | undefined;
+  readonly mirror: MirrorClient | undefined;
   readonly clock: Clock;
   readonly random: Random;
   /** The sender's share of the memory for lists of files. */

@@ -7,19 +7,19 @@ import { sha256Hex } from '../../../test/support/s3-signer.ts';
 import type { PooledBuffer } from '../../base/streams/byte-source.ts';
 import { assignRequestTo, currentTeam, runForTeam, runRequest } from '../../base/teams/current-team.ts';
 import type { Forward, ForwardedRequest } from '../../store/object/forwarded-request.ts';
-import type { ObjectStore } from '../../store/object/store.ts';
+import type { Services } from '../services.ts';
 import { receiveAll, type ServerMessage } from './messages.ts';
 import { serveStore } from './serve-store.ts';
 import { connectStore } from './thread-store.ts';
 
-async function connect(more: Partial<ObjectStore> = {}) {
+async function connect(more: Partial<Services> = {}) {
   const storage = await startMemoryStorage({ volumes: 3 });
   const { port1, port2 } = new MessageChannel();
   onTestFinished(() => port1.close());
-  const server = serveStore({ ...storage.services, store: { ...storage.store, ...more } }, port2);
+  const server = serveStore({ ...storage.services, ...more }, port2);
   const received: string[] = [];
   receiveAll<ServerMessage>(port1, ({ kind }) => received.push(kind));
-  return { server, received, memory: storage.context.memory, store: connectStore(port1).store };
+  return { server, received, memory: storage.context.memory, ...connectStore(port1) };
 }
 
 test('the calling thread checks the declared hash of a multipart upload', async () => {
@@ -43,9 +43,9 @@ test('a forwarded request gets the team that the other site has found', async ()
     options?.onTeam?.('vision');
     return { status: 200, headers: {}, body };
   };
-  const { store } = await connect({ forward });
+  const { forwarder } = await connect({ forwarder: { forward } });
   await runRequest(async () => {
-    await store.forward?.({} as ForwardedRequest, bodyOf(Buffer.of()).buffers, { onTeam: assignRequestTo });
+    await forwarder.forward({} as ForwardedRequest, bodyOf(Buffer.of()).buffers, { onTeam: assignRequestTo });
     expect(currentTeam()).toBe('vision');
   });
 });
@@ -67,9 +67,9 @@ test.each(['replies', 'uploads'])('each team has only a few forwarded %s read ah
     if (kind === 'uploads') await readWithStall(body);
     return { status: 200, headers: {}, body: threeBytes() };
   };
-  const { store } = await connect({ forward });
+  const { forwarder } = await connect({ forwarder: { forward } });
   const send = async () => {
-    const { body } = await (store.forward as Forward)({} as ForwardedRequest, threeBytes());
+    const { body } = await forwarder.forward({} as ForwardedRequest, threeBytes());
     await (kind === 'replies' ? readWithStall(body) : Array.fromAsync(body));
   };
   for (const round of ['first', 'second']) {

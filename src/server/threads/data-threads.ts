@@ -14,10 +14,18 @@ import type { AuditGate } from '../../base/observe/audit-gate.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { threadTime } from '../../base/teams/thread-time.ts';
 import type { BlockThreads } from '../../store/rpc/blocks/block-threads.ts';
-import { deserializeRecord, type S3Settings, type ServedAccount, type ThreadCommand, type ThreadData, type ThreadReport, type ThreadTask } from '../start-on-store.ts';
+import type { Services } from '../services.ts';
+import {
+  deserializeRecord,
+  type S3Settings,
+  type ServedAccount,
+  type ThreadCommand,
+  type ThreadData,
+  type ThreadReport,
+  type ThreadTask,
+} from '../start-on-store.ts';
 import { deserializeError, Outbox, receiveAll } from './messages.ts';
 import { type StoreServer, serveStore } from './serve-store.ts';
-import type { Services } from '../services.ts';
 
 export type DataThreadsOptions = {
   readonly settings: S3Settings;

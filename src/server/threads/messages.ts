@@ -19,7 +19,8 @@ import type { HashClaim, ObjectInfo, ObjectReader } from '../../store/object/sto
 import type { Description, Outcome, PieceOptions } from '../../store/replica/piece.ts';
 import type { Services } from '../services.ts';
 
-type Contracts = { readonly [Name in keyof Services]-?: Required<NonNullable<Services[Name]>> };
+/** A data thread has every service. Its settings tell it which ones the main thread has. */
+export type Contracts = { readonly [Name in keyof Services]-?: Required<NonNullable<Services[Name]>> };
 
 /** A method of one of the services. No two services have a method of the same name. */
 export type Verb = { [Name in keyof Contracts]: keyof Contracts[Name] }[keyof Contracts];
@@ -204,12 +205,6 @@ const storeVerbs: Signatures<Contracts['store']> = {
   completeUpload: { args: 2, options: { requester: true, origin: true, condition: true, isInternal: true } },
   abortUpload: { args: 1, options: {} },
   listParts: { args: 2, options: { limit: true, orFinished: true, requester: true } },
-  forward: {
-    args: 2,
-    options: { team: true, likelyClient: true, changes: true, changedKey: true, asksForLock: true, body: true },
-  },
-  openPlan: { args: 1, options: { requester: true } },
-  askMirror: { args: 1, options: {} },
   listUploads: { args: 2, options: { requester: true } },
   acquireLock: { args: 1, options: { accessKey: true } },
   renewLock: { args: 1, options: {} },
@@ -232,6 +227,14 @@ export const verbsOf: { readonly [Name in keyof Contracts]: Signatures<Contracts
     chargeRequests: { args: 2, options: {} },
     takeUploadPermit: { args: 1, options: {} },
   },
+  forwarder: {
+    forward: {
+      args: 2,
+      options: { team: true, likelyClient: true, changes: true, changedKey: true, asksForLock: true, body: true },
+    },
+    openPlan: { args: 1, options: { requester: true } },
+  },
+  mirror: { askMirror: { args: 1, options: {} } },
 };
 
 export const verbs: Readonly<Record<Verb, { readonly args: number; readonly options: object }>> = Object.assign(

@@ -15,7 +15,6 @@ import { checkHash } from '../../store/object/content/declared-hash.ts';
 import type { ForwardedReply, ForwardOptions } from '../../store/object/forwarded-request.ts';
 import { bodyFromPieces } from '../../store/object/send/read-pieces.ts';
 import type { Body, CopySource, ObjectBody, ObjectReader, ReadCondition } from '../../store/object/store.ts';
-import type { Services } from '../services.ts';
 import { ServedFiller } from './fills.ts';
 import { BufferReceiver, BufferSender, newWindows } from './forwarded-bodies.ts';
 import { PieceBorrower } from './lent-pieces.ts';
@@ -23,6 +22,7 @@ import {
   type AnyVerb,
   type CallMessage,
   type ClientMessage,
+  type Contracts,
   deserializeError,
   Outbox,
   optionsOf,
@@ -36,7 +36,7 @@ import {
   verbsOf,
 } from './messages.ts';
 
-export type ThreadStore = Services & {
+export type ThreadStore = Contracts & {
   /** Rejects all running and future calls with `reason`. */
   close(reason: CopysetError): void;
 };
@@ -81,11 +81,11 @@ class StoreClient {
     receiveAll<ServerMessage>(port, (message) => this.#take(message));
   }
 
-  services(): Services {
+  services(): Contracts {
     const connect = (signatures: object) =>
       Object.fromEntries(Object.keys(signatures).map((verb) => [verb, this.#verb(verb as Verb)]));
     const services = Object.entries(verbsOf).map(([name, signatures]) => [name, connect(signatures)]);
-    return Object.fromEntries(services) as Services;
+    return Object.fromEntries(services) as Contracts;
   }
 
   close(reason: CopysetError): void {

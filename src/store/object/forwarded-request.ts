@@ -7,6 +7,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { PooledBuffer } from '../../base/streams/byte-source.ts';
 import type { BucketIds } from '../../contracts/storage/ids.ts';
 import type { ReadPlan } from './read-plan.ts';
+import type { GetOptions, ObjectReader } from './store.ts';
 
 export type ForwardedRequest = {
   /** The site at the other end: the home if the request is sent, and the replica if it is received. */
@@ -66,12 +67,16 @@ export type ForwardedReply = {
   readonly body: AsyncIterable<PooledBuffer>;
 };
 
-/** The functions that the server adds to the store. Data threads reach the main thread through them. */
-export type ServerCalls = {
-  /** Sends a request to another site. */
-  readonly forward?: Forward | undefined;
-  /** Calls the mirror of the hub. hub/mirror/contract.ts describes the messages. */
-  readonly askMirror?: ((message: unknown, options?: CallOptions) => Promise<unknown>) | undefined;
+/**
+ * Lets another site serve a request. No wrapper applies to these calls: that site authorizes, audits and guards the
+ * request like one of its own clients, and it issues a plan only after that.
+ */
+export type Forwarder = {
+  readonly forward: Forward;
+  /** Only an edge has this function. It opens the one body that the plan describes, and keeps nothing of the plan. */
+  readonly openPlan?:
+    | ((plan: ReadPlan, options?: Pick<GetOptions, 'requester' | 'signal'>) => Promise<ObjectReader>)
+    | undefined;
 };
 
 /** Resolves when the head of the reply has arrived. The request may have had its effect although this rejects. */

@@ -52,7 +52,6 @@ import type { Announced } from './announcement.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
 import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest } from './encryption/encryption.ts';
 import type { RemoteBody } from './fill/contract.ts';
-import type { ServerCalls } from './forwarded-request.ts';
 import type { Expiring, WithLifecycle } from './lifecycle-info.ts';
 import type { ReadPlan } from './read-plan.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
@@ -430,14 +429,10 @@ export type CommitOptions = CallOptions &
 
 export type StoreCheckpointCalls = CheckpointCalls<CallOptions & Charged, CommitOptions>;
 
-export type ObjectStore = AppLocks & StoreCheckpointCalls & ServerCalls & ObjectCalls;
+export type ObjectStore = AppLocks & StoreCheckpointCalls & ObjectCalls;
 
 /** No call of a store may depend on `this`, because wrappers pass the calls on as plain functions. */
 type ObjectCalls = {
-  /** Only an edge has this function. It opens the one body that the plan describes, and keeps nothing of the plan. */
-  readonly openPlan?:
-    | ((plan: ReadPlan, options?: Pick<GetOptions, 'requester' | 'signal'>) => Promise<ObjectReader>)
-    | undefined;
   readonly createBucket: (name: string, options?: CallOptions & NewBucket) => Promise<BucketInfo>;
   readonly changeBucket: (name: string, change: BucketChange, options?: BucketChangeOptions) => Promise<BucketInfo>;
   readonly deleteBucket: (name: string, options?: CallOptions) => Promise<void>;

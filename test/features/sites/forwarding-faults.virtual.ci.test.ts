@@ -84,8 +84,7 @@ async function start() {
     ...replica.api,
     services: {
       ...replica.api.services,
-      store: {
-        ...replica.api.services.store,
+      forwarder: {
         forward: (...request) => {
           progress.forwarded += 1;
           return forward(...request);

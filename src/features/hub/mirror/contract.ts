@@ -3,6 +3,9 @@
  * the bucket. The other one (mirrored-reads.ts) runs wherever requests are served. It checks permissions, asks for what
  * the bucket lacks, and then reads the bucket. This file describes the calls between them.
  */
+
+import { present } from '../../../base/assert.ts';
+import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Requester } from '../../../base/teams/fair-shares.ts';
 import type { RevisionInfo } from '../../../clients/hub/answers.ts';
 import type { HubFile } from '../../../contracts/hub/documents.ts';
@@ -56,14 +59,25 @@ export type MirrorMessage = {
   [Verb in keyof MirrorCalls]: { verb: Verb; request: Parameters<MirrorCalls[Verb]>[0]; cause: Cause };
 }[keyof MirrorCalls];
 
-/** Calls the main thread on behalf of the request to which `bucket` belongs. */
+/**
+ * The half in the main thread, as requests see it. No wrapper applies to this call: the operator has named the mirror's
+ * bucket, and the mirror uses a guarded store and audits its own changes.
+ */
+export type MirrorService = {
+  readonly askMirror: (message: MirrorMessage, options?: CallOptions) => Promise<unknown>;
+};
+
+export type MirrorClient = MirrorSettings & MirrorService;
+
+/** Calls the main thread on behalf of a request to the mirror's bucket. */
 export async function askMirror<Verb extends keyof MirrorCalls>(
-  { store, options: { signal, requester, origin } }: HubBucket,
+  { mirror, bucket }: { readonly mirror: MirrorService | undefined; readonly bucket: HubBucket },
   verb: Verb,
   request: Parameters<MirrorCalls[Verb]>[0],
 ): Promise<ReturnType<MirrorCalls[Verb]>> {
-  const answer = await store.askMirror?.({ verb, request, cause: { requester, origin } }, { signal });
-  return answer as ReturnType<MirrorCalls[Verb]>;
+  const { signal, requester, origin } = bucket.options;
+  const message = { verb, request, cause: { requester, origin } } as MirrorMessage;
+  return (await present(mirror, 'the mirror').askMirror(message, { signal })) as ReturnType<MirrorCalls[Verb]>;
 }
 
 /** The user metadata of a file names the fetch that has stored it. The parts of that fetch have the same metadata. */

@@ -60,7 +60,7 @@ class Follower {
       const part = await this.#openPart();
       if (part !== undefined) return await this.#accept(part);
       const knownBytes = this.#progress?.bytes ?? 0;
-      const state = await askMirror(this.#call.bucket, 'fetch', { ...this.#target, knownBytes });
+      const state = await askMirror(this.#call, 'fetch', { ...this.#target, knownBytes });
       if (state === 'stored') return await this.#accept(await this.#openObject());
       this.#progress = state === 'waiting' ? undefined : state;
       const bytes = Math.min(this.#progress?.bytes ?? 0, this.#target.file.size - 1);

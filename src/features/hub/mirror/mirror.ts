@@ -62,9 +62,8 @@ export class Mirror {
     this.#prefetches = new Prefetches(context, this.#fetches);
   }
 
-  /** Implements `askMirror` of the object API. */
-  async answer(message: unknown, options: CallOptions = {}): Promise<unknown> {
-    const { verb, request, cause } = message as MirrorMessage;
+  /** Implements `MirrorService.askMirror`. */
+  async answer({ verb, request, cause }: MirrorMessage, options: CallOptions = {}): Promise<unknown> {
     throwIfAborted(this.#stopping.signal);
     try {
       if (verb === 'describe') return await this.#revisions.describe(request, cause, options);

@@ -14,21 +14,21 @@ import { surveyNamespace } from '../namespaces.ts';
 import type { HubCall, Route } from '../route.ts';
 import { xetRepository } from '../xet/tokens.ts';
 import { type AskHome, AtReplica } from './at-replica.ts';
-import { askMirror, isAllowed, isMirror, type MirrorSettings, type RevisionName } from './contract.ts';
+import { askMirror, isAllowed, isMirror, type MirrorClient, type RevisionName } from './contract.ts';
 import { followFetch } from './follow-fetch.ts';
 
 export class MirroredReads {
-  readonly #settings: MirrorSettings;
+  readonly #mirror: MirrorClient;
   readonly #atReplica: AtReplica;
 
-  constructor(settings: MirrorSettings) {
-    this.#settings = settings;
-    this.#atReplica = new AtReplica(settings);
+  constructor(mirror: MirrorClient) {
+    this.#mirror = mirror;
+    this.#atReplica = new AtReplica(mirror);
   }
 
   /** Returns undefined unless this is the bucket that mirrors. */
-  settingsFor(bucket: string): MirrorSettings | undefined {
-    return bucket === this.#settings.bucket ? this.#settings : undefined;
+  clientFor(bucket: string): MirrorClient | undefined {
+    return bucket === this.#mirror.bucket ? this.#mirror : undefined;
   }
 
   /** Any request may be given. One that has nothing to do with the mirror goes straight to its route. */
@@ -49,7 +49,7 @@ export class MirroredReads {
     const isInBackground = commit !== undefined && isCommitId(revision);
     if (!isInBackground) call.stopCountingAsLoad();
     if (repository === undefined) await this.#add(call, wanted);
-    else await askMirror(call.bucket, 'update', { ...wanted, isStored: commit !== undefined, isInBackground });
+    else await askMirror(call, 'update', { ...wanted, isStored: commit !== undefined, isInBackground });
     const fetchFile: HubCall['fetchFile'] = async (file, range) => {
       call.stopCountingAsLoad();
       return await followFetch(call, file, range);
@@ -60,17 +60,16 @@ export class MirroredReads {
   }
 
   async #mayFetch(call: HubCall, name: RepositoryName, stored: Repository | undefined): Promise<boolean> {
-    if (stored !== undefined)
-      return isMirror(stored) && isAllowed(this.#settings, name) && (await mayRead(call, stored));
+    if (stored !== undefined) return isMirror(stored) && isAllowed(this.#mirror, name) && (await mayRead(call, stored));
     // Only the upstream knows to whom a name without a namespace belongs.
-    if (name.id.includes('/') && !isAllowed(this.#settings, name)) return false;
+    if (name.id.includes('/') && !isAllowed(this.#mirror, name)) return false;
     const may = (isPrivate: boolean) => call.may('s3:GetObject', repositoryKey({ ...name, isPrivate }));
     return (await may(false)) || (await may(true));
   }
 
   /** Stores the first revision of a repository, if the sender may read it in the place where it belongs. */
   async #add(call: HubCall, { name, revision }: RevisionName): Promise<void> {
-    const describe = (asked: string) => askMirror(call.bucket, 'describe', { name, revision: asked });
+    const describe = (asked: string) => askMirror(call, 'describe', { name, revision: asked });
     let missing: Error | undefined;
     const info = await describe(revision)
       .catch((error: unknown) => {
@@ -86,10 +85,10 @@ export class MirroredReads {
       });
     const isPrivate = info.isPrivate || info.isGated;
     const keys = [name.id, info.id].map((id) => repositoryKey({ ...name, id, isPrivate }));
-    if (!isAllowed(this.#settings, { ...name, id: info.id })) throw unreadable(call, name, false);
+    if (!isAllowed(this.#mirror, { ...name, id: info.id })) throw unreadable(call, name, false);
     if (!(await call.may('s3:GetObject', ...keys))) throw unreadable(call, name, info.isGated && !info.isPrivate);
     if (missing !== undefined) throw missing;
-    await askMirror(call.bucket, 'update', { name, revision, info, isStored: false });
+    await askMirror(call, 'update', { name, revision, info, isStored: false });
   }
 }
 

@@ -29,7 +29,7 @@ async function describePublisher(call: HubCall): Promise<Reply> {
   if (await isStoredAsTrusted(call, namespaceOf(place))) return reply(true);
   if (mirror === undefined || !isPublisherAllowed(mirror, name)) throw missing;
   call.stopCountingAsLoad();
-  return await (call.forwardToHome() ?? askMirror(bucket, 'isTrustedPublisher', { namespace: name }).then(reply));
+  return await (call.forwardToHome() ?? askMirror(call, 'isTrustedPublisher', { namespace: name }).then(reply));
 }
 
 /** A kernel's document is updated when clients read it. So one that says "not trusted" may be newer than all others. */

@@ -157,10 +157,6 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     listBuckets: pair.listBuckets,
     listCheckpointRules: store.listCheckpointRules,
     freeQuota: store.freeQuota,
-    // The other site and the mirror use guarded stores themselves.
-    forward: store.forward,
-    askMirror: store.askMirror,
-    openPlan: store.openPlan,
   };
 }
 

@@ -77,9 +77,5 @@ export function chargingKeys(store: ObjectStore, limitCalls: Charging, member: M
     acquireLock: store.acquireLock,
     renewLock: store.renewLock,
     releaseLock: store.releaseLock,
-    // These calls list and delete nothing in this store.
-    forward: store.forward,
-    askMirror: store.askMirror,
-    openPlan: store.openPlan,
   };
 }

@@ -62,8 +62,5 @@ export function sendDataFirst(
     listCheckpoints: store.listCheckpoints,
     latestCheckpoint: store.latestCheckpoint,
     checkpointProgress: store.checkpointProgress,
-    forward: store.forward,
-    askMirror: store.askMirror,
-    openPlan: store.openPlan,
   };
 }
