@@ -281,18 +281,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'It creates the site, admits nodes, and keeps the members of etcd running.',
     ],
   },
-  'api/openid': {
-    imports: ['store/access'],
-    purpose: [
-      'Talks to OpenID providers, and verifies their tokens.',
-      'STS and the single sign-on of the console load it when they need it.',
-    ],
-  },
-  'api/s3': {
-    imports: ['store/replica', 'store/access', 'store/object', 'api/openid'],
-    purpose: ['The S3 API on top of the object API.', 'It includes the HTTP server that serves it.'],
-  },
-  'api/admin': {
+  'store/admin': {
     imports: [
       'store/kv',
       'store/layout',
@@ -306,11 +295,28 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/maintenance',
       'store/cluster',
       'store/managed-etcd',
-      'api/s3',
     ],
     purpose: [
-      'Implements the admin API, and serves it over HTTP.',
-      'It authorizes calls, reports the status and does what operators ask for.',
+      'What operators can ask of a store: its status, and changes to volumes, nodes, buckets and keys.',
+      'Features add their own operations through one contract.',
+    ],
+  },
+  'api/openid': {
+    imports: ['store/access'],
+    purpose: [
+      'Talks to OpenID providers, and verifies their tokens.',
+      'STS and the single sign-on of the console load it when they need it.',
+    ],
+  },
+  'api/s3': {
+    imports: ['store/replica', 'store/access', 'store/object', 'api/openid'],
+    purpose: ['The S3 API on top of the object API.', 'It includes the HTTP server that serves it.'],
+  },
+  'api/admin': {
+    imports: ['store/catalog', 'store/access', 'store/admin', 'api/s3'],
+    purpose: [
+      'Serves the admin API over HTTP, and authorizes its calls.',
+      '`store/admin` and the features implement the operations.',
     ],
   },
   'api/console': {
@@ -321,7 +327,7 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'features/hub': {
-    imports: ['clients/hub', 'store/catalog', 'store/access', 'store/object', 'store/startup', 'api/s3', 'api/admin'],
+    imports: ['clients/hub', 'store/catalog', 'store/access', 'store/object', 'store/startup', 'api/s3', 'store/admin'],
     purpose: ['The Hugging Face Hub API on top of the object API.', 'The port of the S3 API serves it below `/_hf/`.'],
   },
   'features/sites': {
@@ -336,7 +342,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/cluster',
       'store/rpc',
       'store/volume',
-      'api/admin',
+      'store/admin',
     ],
     purpose: [
       'Connects sites to a group, and replicates buckets between them.',
@@ -353,7 +359,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/replica',
       'store/access',
       'store/object',
-      'api/admin',
+      'store/admin',
       'features/sites',
     ],
     purpose: [
@@ -375,7 +381,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/startup',
       'store/migrations',
       'store/volume',
-      'api/admin',
+      'store/admin',
     ],
     purpose: [
       'Writes encrypted, incremental snapshots of a store to a directory, an S3 service or HDFS.',
@@ -383,7 +389,7 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'features/events': {
-    imports: ['store/kv', 'store/catalog', 'store/startup', 'api/admin'],
+    imports: ['store/kv', 'store/catalog', 'store/startup', 'store/admin'],
     purpose: ['Sends the events of buckets to webhooks, at least once.', 'It limits how many of them wait.'],
   },
   'features/targets': {
@@ -396,7 +402,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/access',
       'store/object',
       'store/startup',
-      'api/admin',
+      'store/admin',
     ],
     purpose: [
       'Copies buckets continuously to S3 services, HDFS and directories, as plain objects.',
@@ -404,7 +410,7 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'features/checkpoints': {
-    imports: ['clients/terminal', 'store/kv', 'store/catalog', 'store/object', 'store/maintenance', 'api/admin'],
+    imports: ['clients/terminal', 'store/kv', 'store/catalog', 'store/object', 'store/maintenance', 'store/admin'],
     purpose: [
       'Records which checkpoints a training job has committed, and tells it from which one to resume.',
       'It deletes old checkpoints when newer ones are intact and durable.',
@@ -429,6 +435,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/managed-etcd',
       'api/openid',
       'api/s3',
+      'store/admin',
       'api/admin',
       'api/console',
       'features/hub',
@@ -469,6 +476,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/volume',
       'store/startup',
       'api/s3',
+      'store/admin',
       'api/admin',
       'features/hub',
       'server',

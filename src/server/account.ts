@@ -1,7 +1,7 @@
 /** Connects the account of a server to the files that hold its root key. */
 
-import { ServerAccount } from '../api/admin/server-account.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
+import { ServerAccount } from '../store/access/credentials.ts';
 import { accountIdOfStore } from '../store/catalog/records/store-entry.ts';
 import { openOsDisk } from '../store/disk/os/os-disk.ts';
 import { replaceRootKey, saveNextRootKey } from '../store/startup/directory/root-key.ts';

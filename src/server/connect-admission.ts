@@ -1,8 +1,8 @@
 /** Lets a node with managed etcd admit other nodes while its store serves, and reports an unfinished `node rekey`. */
 
-import type { Feature, Host, Report } from '../api/admin/feature.ts';
 import { throwIfBug } from '../base/errors.ts';
 import { issue } from '../contracts/admin/issues.ts';
+import type { Feature, Host, Report } from '../store/admin/feature.ts';
 import { disksByNode } from '../store/cluster/lost-nodes.ts';
 import { findNextSiteKey } from '../store/startup/site/site-key.ts';
 import type { ServerOptions } from './running-server.ts';

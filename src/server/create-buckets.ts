@@ -1,8 +1,9 @@
 /** Creates the missing buckets of the option `buckets`, once after each start. */
-import type { Host } from '../api/admin/feature.ts';
+
 import { deadline } from '../base/clock.ts';
 import { isCopysetError } from '../base/errors.ts';
 import type { Replication } from '../features/sites/replication.ts';
+import type { Host } from '../store/admin/feature.ts';
 import { bucketKey } from '../store/catalog/records/bucket.ts';
 import { newBucketRecord } from '../store/object/buckets.ts';
 import type { ServerOptions } from './running-server.ts';

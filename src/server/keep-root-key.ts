@@ -1,5 +1,5 @@
 /** Keeps the shares of the root key in line with the volumes, while they come and go. */
-import type { Feature, Host, Report } from '../api/admin/feature.ts';
+
 import { raceAbort } from '../base/async/abort.ts';
 import { Semaphore } from '../base/async/semaphore.ts';
 import { deadline, systemClock } from '../base/clock.ts';
@@ -7,6 +7,7 @@ import { diskNamesOfNew } from '../base/os/mounts.ts';
 import { systemRandom } from '../base/random.ts';
 import { issue, type Offer } from '../contracts/admin/issues.ts';
 import type { VolumeId } from '../contracts/storage/ids.ts';
+import type { Feature, Host, Report } from '../store/admin/feature.ts';
 import type { VolumeEntry } from '../store/catalog/records/volume-entry.ts';
 import { hasWholeSecret, type KeyPlaces } from '../store/startup/directory/key-shares.ts';
 import { spreadRootKey } from '../store/startup/directory/root-key.ts';

@@ -1,6 +1,7 @@
 /** Reports the nodes that serve as this site from another managed etcd. */
-import type { Feature, Host, Report } from '../api/admin/feature.ts';
+
 import { duplicateSite } from '../contracts/admin/duplicate-site.ts';
+import type { Feature, Host, Report } from '../store/admin/feature.ts';
 import { RivalWatch } from '../store/managed-etcd/recovery/second-holder.ts';
 import type { ServerOptions } from './running-server.ts';
 

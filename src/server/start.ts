@@ -1,9 +1,5 @@
 import { hostname } from 'node:os';
-import { createAdminService } from '../api/admin/admin-service.ts';
-import { type Host, joinServices } from '../api/admin/feature.ts';
-import { startMoreCopies } from '../api/admin/more-copies.ts';
-import { reportPublicAcls } from '../api/admin/public-acls.ts';
-import type { ServiceParts } from '../api/admin/service-parts.ts';
+import { parseLifecycleRules } from '../api/s3/lifecycle.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { type Clock, steadyClock, systemClock } from '../base/clock.ts';
 import { placesOf } from '../base/config/initial-volumes.ts';
@@ -30,6 +26,11 @@ import { startHub } from '../features/hub/start.ts';
 import { startHubCleanup } from '../features/hub/start-cleanup.ts';
 import { type SharedListener, startSitesFeature } from '../features/sites/start.ts';
 import { startTargets } from '../features/targets/start.ts';
+import { createAdminService } from '../store/admin/admin-service.ts';
+import { startMoreCopies } from '../store/admin/buckets/more-copies.ts';
+import { type Host, joinServices } from '../store/admin/feature.ts';
+import type { ServiceParts } from '../store/admin/service-parts.ts';
+import { reportPublicAcls } from '../store/admin/status/public-acls.ts';
 import type { CacheTier } from '../store/cache/cache-tier.ts';
 import { MemoryCache } from '../store/cache/memory-cache.ts';
 import { continueStamps } from '../store/catalog/stamps.ts';
@@ -272,6 +273,7 @@ async function startInto(
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
     store: servicesOf({ storage, sites }).store,
     group: sites.group,
+    parseLifecycleRules,
     mirroredBucket: mirror?.settings.bucket,
     features,
   };

@@ -1,5 +1,5 @@
 /** Warns if the secret of the root key is one that attackers try first, and other machines can use it. */
-import type { Feature, Host, Report } from '../api/admin/feature.ts';
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { address } from '../base/config/value.ts';
 import { throwIfBug } from '../base/errors.ts';
@@ -7,6 +7,7 @@ import { type Issue, issue } from '../contracts/admin/issues.ts';
 import { isLoopback } from '../contracts/admin/wire.ts';
 import { isWellKnown } from '../contracts/s3/access-key-syntax.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
+import type { Feature, Host, Report } from '../store/admin/feature.ts';
 import { groupKey } from '../store/catalog/records/group.ts';
 import type { ServerOptions } from './running-server.ts';
 

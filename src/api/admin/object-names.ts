@@ -21,8 +21,8 @@ import {
 } from '../../contracts/policy/action.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { decide } from '../../store/access/decide.ts';
+import { withoutJobDetails } from '../../store/admin/status/failing-jobs.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
-import { withoutJobDetails } from './failing-jobs.ts';
 
 export type Viewer = { readonly identity: Identity; readonly context: RequestContext; readonly accessOf: AccessOf };
 

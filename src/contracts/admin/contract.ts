@@ -400,3 +400,5 @@ export type AdminService = CatalogService &
   };
 
 export type Nothing = Readonly<Record<never, never>>;
+
+export type OwnStatus = Partial<Pick<StoreStatus, 'version' | 'volumes' | 'diskErrors' | 'arbiter' | 'receivedBytes'>>;

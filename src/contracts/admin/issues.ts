@@ -60,3 +60,6 @@ export function issue(code: IssueCode, about: Subject, text: string | ((offer: O
 export function messagesOf(issues: readonly Issue[], severity: Severity): string[] {
   return issues.filter((each) => each.severity === severity).map(({ message }) => message);
 }
+
+/** An issue without its message, which may need the catalog. */
+export type BareIssue = Pick<Issue, 'code' | 'about'>;

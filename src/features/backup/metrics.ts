@@ -1,6 +1,6 @@
 /** The metric of backups and drills. All nodes report the same values. */
 
-import type { StatusGauge } from '../../api/admin/status-gauge.ts';
+import type { StatusGauge } from '../../store/admin/feature.ts';
 
 export function defineBackups(gauge: StatusGauge): void {
   gauge('copyset_backup_success_timestamp_seconds', 'The Unix time at which the last good run began.', ({ backups }) =>

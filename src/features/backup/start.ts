@@ -1,12 +1,12 @@
 /** Starts the scheduled backups, and the operations that create and restore backups. */
 import { join } from 'node:path';
-import type { Feature, Host } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { dayMs } from '../../base/units.ts';
 import type { BackupService } from '../../contracts/admin/backup-service.ts';
 import type { AccessKey } from '../../store/access/credentials.ts';
+import type { Feature, Host } from '../../store/admin/feature.ts';
 import { isAnyVolumeNearlyFull } from '../../store/replica/nearly-full.ts';
 import { Keys } from './repository/seal.ts';
 import { Backups } from './service/backups.ts';

@@ -1,8 +1,8 @@
 /** A checkpoint that is intact in the catalog may have lost blocks. It must not replace an older one then. */
 
-import type { Host } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
+import type { Host } from '../../store/admin/feature.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { mayBeAtRisk } from '../../store/maintenance/data-at-risk.ts';
 import { findLostIn } from '../../store/maintenance/loss-search.ts';

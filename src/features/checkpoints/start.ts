@@ -1,8 +1,8 @@
 /** Starts the job that applies the checkpoint rules, and reports what it has found. */
 
-import type { Feature, Host } from '../../api/admin/feature.ts';
 import type { JobRules } from '../../base/jobs/runner.ts';
 import { dayMs } from '../../base/units.ts';
+import type { Feature, Host } from '../../store/admin/feature.ts';
 import { checkpointHealth } from './health.ts';
 import { CheckpointPasses, roundPauseMs } from './passes.ts';
 import { type ReadableDependencies, readabilityCheck } from './readable.ts';

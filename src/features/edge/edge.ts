@@ -1,5 +1,5 @@
 /** Connects the parts of an edge. docs/design/edges.md explains the design. */
-import { jobIssues } from '../../api/admin/failing-jobs.ts';
+
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, settlesWithin } from '../../base/clock.ts';
@@ -9,6 +9,7 @@ import type { JobRunner } from '../../base/jobs/runner.ts';
 import { counted } from '../../base/text/counted.ts';
 import type { EdgeService, StatusAtEdge } from '../../contracts/admin/edge-service.ts';
 import { type Issue, issue, messagesOf } from '../../contracts/admin/issues.ts';
+import { jobIssues } from '../../store/admin/status/failing-jobs.ts';
 import type { Disk } from '../../store/disk/disk.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';

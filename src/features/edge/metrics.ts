@@ -1,9 +1,9 @@
 /** The metrics of edges. An edge and its upstream report the first few under the same names and labels. */
 
-import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 import type { Metrics, Sample } from '../../base/observe/metrics/metrics.ts';
 import { type EdgeStatus, memberStates, type StatusAtEdge } from '../../contracts/admin/edge-service.ts';
 import { judgeMembers, memberConditions } from '../../contracts/admin/member-conditions.ts';
+import type { StatusGauge } from '../../store/admin/feature.ts';
 
 type Facts = Omit<EdgeStatus, 'buckets' | 'pins' | 'state'>;
 type Gauge = (name: string, help: string, read: (edges: readonly Facts[]) => readonly Sample[]) => void;

@@ -1,7 +1,7 @@
 /** The metrics of event notifications. They come from the catalog, so all nodes report the same values. */
 
-import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 import type { WebhookStatus } from '../../contracts/admin/webhook-status.ts';
+import type { StatusGauge } from '../../store/admin/feature.ts';
 
 export function defineWebhooks(gauge: StatusGauge): void {
   const each = (name: string, help: string, read: (webhook: WebhookStatus) => number) =>

@@ -1,11 +1,11 @@
 /** Reads the secrets of the webhooks, and starts sending events to them. */
 
-import type { Feature, Host } from '../../api/admin/feature.ts';
 import { asBuffer } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { eventOptions, type WebhookSpec } from '../../base/config/event-options.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
+import type { Feature, Host } from '../../store/admin/feature.ts';
 import { ensureSecretFile, readSecret, secretPath } from '../../store/startup/secret-files.ts';
 import { Notifier } from './notifier.ts';
 

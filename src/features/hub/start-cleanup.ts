@@ -1,11 +1,11 @@
 /** Starts the job that removes what interrupted uploads have left in hubs. One node of a site runs it. */
 
-import type { Host } from '../../api/admin/feature.ts';
 import { systemClock as clock } from '../../base/clock.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
 import type { JobRules, Round } from '../../base/jobs/runner.ts';
 import { systemRandom as random } from '../../base/random.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
+import type { Host } from '../../store/admin/feature.ts';
 import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 

@@ -1,11 +1,11 @@
 /** Starts the hub's mirror, if the operator has named an upstream. */
 
-import type { Feature, Host } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { hubOptions } from '../../base/config/hub-options.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
+import type { Feature, Host } from '../../store/admin/feature.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import { classOf } from '../../store/catalog/records/bucket.ts';
 import { checkBucketName } from '../../store/object/names.ts';

@@ -4,7 +4,6 @@
  * the buckets. The simulations call the second or the third with parts of their own.
  */
 
-import type { Feature, Host } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { type Address, managedCatalog } from '../../base/config/value.ts';
@@ -14,6 +13,7 @@ import { dayMs, GiB, hourMs, KiB, MiB } from '../../base/units.ts';
 import type { ConflictService } from '../../contracts/admin/conflict-service.ts';
 import type { GroupService } from '../../contracts/admin/group-service.ts';
 import type { ReplicationService } from '../../contracts/admin/replication-service.ts';
+import type { Feature, Host } from '../../store/admin/feature.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplicated, isWriter } from '../../store/catalog/replicated.ts';
 import { isWildcard, ownHost } from '../../store/cluster/node-address.ts';

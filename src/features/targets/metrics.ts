@@ -1,8 +1,8 @@
 /** The metrics of foreign targets. They are the same on all nodes. */
 
-import { inSeconds, type StatusGauge } from '../../api/admin/status-gauge.ts';
 import type { Clock } from '../../base/clock.ts';
 import { type TargetStatus, targetLagMs } from '../../contracts/admin/target-service.ts';
+import { inSeconds, type StatusGauge } from '../../store/admin/feature.ts';
 
 export function defineTargets(gauge: StatusGauge, clock: Clock): void {
   const each = (name: string, help: string, read: (target: TargetStatus) => number | undefined) =>

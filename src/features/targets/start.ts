@@ -1,9 +1,9 @@
 /** Starts copying buckets to their targets. */
 
-import type { Feature, Host } from '../../api/admin/feature.ts';
 import { systemClock } from '../../base/clock.ts';
 import { systemRandom } from '../../base/random.ts';
 import type { TargetService } from '../../contracts/admin/target-service.ts';
+import type { Feature, Host } from '../../store/admin/feature.ts';
 import type { TargetChecks } from '../../store/catalog/records/target.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
 import type { TargetDependencies } from './dependencies.ts';

@@ -3,12 +3,12 @@
  * coordinator runs them. The code that copies is loaded only if the store has a target.
  */
 
-import type { Report } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BackgroundJob, JobRules, JobRunner, Round } from '../../base/jobs/runner.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
 import { type TargetService, type TargetStatus, targetIssues } from '../../contracts/admin/target-service.ts';
+import type { Report } from '../../store/admin/feature.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { absenceCheck } from '../../store/catalog/confirm-reads.ts';
 import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { nodeWithoutLease } from '../../api/admin/site-status.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
 import { issue } from '../../contracts/admin/issues.ts';
+import { nodeWithoutLease } from '../../store/admin/status/site-status.ts';
 import { type ExportedIssue, issueMetric, markExplained } from './issue-metric.ts';
 
 function seriesOf(issues: readonly ExportedIssue[]): string[] {

@@ -1,10 +1,10 @@
 /** The gauge `copyset_issue`, from which the alerts about the problems and warnings of `status` follow. */
 
-import type { BareIssue } from '../../api/admin/own-status.ts';
 import type { Metrics, Sample } from '../../base/observe/metrics/metrics.ts';
 import { effectsAmong } from '../../contracts/admin/causes.ts';
 import type { StoreStatus } from '../../contracts/admin/contract.ts';
 import { issueCodes, type SubjectLabel } from '../../contracts/admin/issue-codes.ts';
+import type { BareIssue } from '../../contracts/admin/issues.ts';
 
 /** An issue is `isExplained` if it needs no alert of its own. */
 export type ExportedIssue = BareIssue & { readonly isExplained?: boolean };

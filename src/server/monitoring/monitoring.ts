@@ -1,8 +1,6 @@
 /** The log, the metrics and the health checks of the process. They start before the store and stop after it. */
 
 import type { Writable } from 'node:stream';
-import { jobIssues } from '../../api/admin/failing-jobs.ts';
-import type { ServiceParts } from '../../api/admin/service-parts.ts';
 import { noteRequest, type S3Audit } from '../../api/s3/http/request-audit.ts';
 import type { RequestRecord } from '../../api/s3/http/request-record.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
@@ -15,6 +13,8 @@ import type { AdminService } from '../../contracts/admin/contract.ts';
 import type { StatusAtEdge } from '../../contracts/admin/edge-service.ts';
 import { type SystemDiskStatus, systemDiskIssues } from '../../contracts/admin/system-disk.ts';
 import { unreadLogIssues } from '../../contracts/admin/unread-log.ts';
+import type { ServiceParts } from '../../store/admin/service-parts.ts';
+import { jobIssues } from '../../store/admin/status/failing-jobs.ts';
 import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import { appendToAuditFile, freeBytesOfAuditFile } from '../../store/startup/directory/audit-file.ts';
 import type { SystemDiskGauge } from '../../store/startup/directory/system-disk.ts';

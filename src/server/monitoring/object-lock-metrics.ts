@@ -1,8 +1,8 @@
 /** The metrics of object lock. */
 
-import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 import type { RequestRecord } from '../../api/s3/http/request-record.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
+import type { StatusGauge } from '../../store/admin/feature.ts';
 
 export function defineObjectLock(gauge: StatusGauge): void {
   gauge('copyset_object_lock_buckets', 'Buckets that have object lock.', ({ objectLockBuckets }) => [

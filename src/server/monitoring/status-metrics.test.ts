@@ -2,12 +2,12 @@ import { expect, test } from 'vitest';
 import { bucket, status } from '../../../test/support/admin-data.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { SimTime } from '../../../test/support/sim-clock.ts';
-import type { Feature, Report } from '../../api/admin/feature.ts';
-import type { ServiceParts } from '../../api/admin/service-parts.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
 import { issue } from '../../contracts/admin/issues.ts';
+import type { Feature, Report } from '../../store/admin/feature.ts';
+import type { ServiceParts } from '../../store/admin/service-parts.ts';
 import { statusMetrics } from './status-metrics.ts';
 
 const aboutSite = () => Promise.reject(new Error('only a few nodes may read the state of the site'));

@@ -7,17 +7,19 @@
  * site.
  */
 
-import type { Report } from '../../api/admin/feature.ts';
-import { knownIssues, type OwnStatus, ownPartOf, ownReports } from '../../api/admin/own-status.ts';
-import type { ServiceParts } from '../../api/admin/service-parts.ts';
-import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import type { ClassStatus } from '../../contracts/admin/class-status.ts';
-import type { AdminService, BucketStatus, StoreStatus, VolumeStatus } from '../../contracts/admin/contract.ts';
+import type {
+  AdminService,
+  BucketStatus,
+  OwnStatus,
+  StoreStatus,
+  VolumeStatus,
+} from '../../contracts/admin/contract.ts';
 import { neededBytes } from '../../contracts/storage/memory-needs.ts';
 import { defineBackups } from '../../features/backup/metrics.ts';
 import { defineEdges } from '../../features/edge/metrics.ts';
@@ -25,6 +27,9 @@ import { defineWebhooks } from '../../features/events/metrics.ts';
 import { defineLinks, defineRoles, defineVerifications } from '../../features/sites/admin/metrics/link-metrics.ts';
 import { defineUndo } from '../../features/sites/admin/metrics/undo-metrics.ts';
 import { defineTargets } from '../../features/targets/metrics.ts';
+import type { Report, StatusGauge } from '../../store/admin/feature.ts';
+import type { ServiceParts } from '../../store/admin/service-parts.ts';
+import { knownIssues, ownPartOf, ownReports } from '../../store/admin/status/own-status.ts';
 import { reportsSite } from '../../store/cluster/assign-work.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { capacityOf } from '../../store/volume/volume.ts';

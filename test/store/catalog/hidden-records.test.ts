@@ -1,11 +1,11 @@
 /** Nothing is given up for lack of a record that damage hides. The features have such tests of their own. */
 
 import { expect, test } from 'vitest';
-import { refuseOnlyCopies } from '../../../src/api/admin/only-copies.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { FaultSchedule } from '../../../src/base/fault-schedule.ts';
 import { Jobs, type JobWork } from '../../../src/base/jobs/jobs.ts';
 import { deleteLeftovers } from '../../../src/features/sites/protocol/housekeeping.ts';
+import { refuseOnlyCopies } from '../../../src/store/admin/volumes/only-copies.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { RecentConfirmation } from '../../../src/store/catalog/confirm-reads.ts';
 import { allParts } from '../../../src/store/catalog/records/part.ts';

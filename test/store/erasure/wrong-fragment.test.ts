@@ -1,9 +1,9 @@
 /** What the features outside the store do with a fragment that is wrong although its checksums are valid. */
 import { expect, test } from 'vitest';
-import { objectCopies } from '../../../src/api/admin/copies.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import { parseCode } from '../../../src/contracts/storage/erasure-code.ts';
 import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
+import { objectCopies } from '../../../src/store/admin/buckets/copies.ts';
 import { scanRepairQueue } from '../../../src/store/catalog/repair-queue.ts';
 import { classWithCode } from '../../../src/store/replica/coded-classes.ts';
 import { Backups } from '../../features/backup/in-memory.ts';

@@ -1,6 +1,5 @@
 /** The work that searches, repairs and samples do in a store with more objects than one of their steps takes. */
 import { expect, test, vi } from 'vitest';
-import { refuseOnlyCopies } from '../../../src/api/admin/only-copies.ts';
 import { present } from '../../../src/base/assert.ts';
 import { hex8, utf8 } from '../../../src/base/bytes.ts';
 import { systemClock } from '../../../src/base/clock.ts';
@@ -8,6 +7,7 @@ import { CopysetError } from '../../../src/base/errors.ts';
 import { Jobs, type JobWork } from '../../../src/base/jobs/jobs.ts';
 import type { BlockAddress } from '../../../src/contracts/storage/block-address.ts';
 import type { BlockName } from '../../../src/contracts/storage/block-name.ts';
+import { refuseOnlyCopies } from '../../../src/store/admin/volumes/only-copies.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import {
   allVersions,

@@ -1,9 +1,9 @@
 /** Checks that the machine has enough memory. A server that lacks it may be unable to start, so files suffice. */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { describeMemory, memoryRemedy, printGiB } from '../../../api/admin/memory.ts';
 import { managedCatalog } from '../../../base/config/value.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
+import { describeMemory, memoryRemedy, printGiB } from '../../../contracts/admin/describe-memory.ts';
 import {
   etcdMemoryPerFileByte,
   indexBytesPerBlock,

@@ -1,9 +1,9 @@
 /** Says on which machines the store runs, so that a copy of it elsewhere does not continue its series of backups. */
 import { hash } from 'node:crypto';
-import type { Host } from '../../../api/admin/feature.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
+import type { Host } from '../../../store/admin/feature.ts';
 import { identifyHolder } from '../../../store/startup/directory/holder.ts';
 
 const operation = 'backup.machine';

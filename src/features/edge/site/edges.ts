@@ -3,13 +3,13 @@
  * kind of key and their own methods (serve-edges.ts). docs/design/edges.md explains the design.
  */
 
-import { throwIfUnconfirmed } from '../../../api/admin/revoke.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { nodeName, readValue } from '../../../base/config/value.ts';
 import { CopysetError, throwIfBug, unlessNotFound } from '../../../base/errors.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { EdgeGrant, EdgeService, EdgeStatus, NewEdge } from '../../../contracts/admin/edge-service.ts';
+import { throwIfUnconfirmed } from '../../../contracts/admin/unconfirmed-sites.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
 import { type Credentials, SecretBox } from '../../../store/access/credentials.ts';
 import { edgeOfKey, readerKeyOf, readerOf } from '../../../store/access/edge-keys.ts';

@@ -1,8 +1,8 @@
 /** Plugs the site's side of its edges into a server. The edges call the listener that other sites call, too. */
 
-import type { Feature, Host } from '../../../api/admin/feature.ts';
 import { systemClock } from '../../../base/clock.ts';
 import type { EdgeService } from '../../../contracts/admin/edge-service.ts';
+import type { Feature, Host } from '../../../store/admin/feature.ts';
 import type { SharedListener } from '../../sites/start.ts';
 import { warnAboutEdge } from './edge-issues.ts';
 import { Edges } from './edges.ts';

@@ -1,6 +1,5 @@
 /** The part of `status` about this site's group and its replicated buckets. */
 
-import type { Report } from '../../../api/admin/feature.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { sh } from '../../../base/shell.ts';
@@ -15,6 +14,7 @@ import {
   type UnreplicatedWrites,
 } from '../../../contracts/admin/replication-status.ts';
 import type { KeptVersions } from '../../../contracts/admin/undo-service.ts';
+import type { Report } from '../../../store/admin/feature.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { versionsIn } from '../../../store/catalog/records/version.ts';
 import type { Kv } from '../../../store/kv/kv.ts';

@@ -1,7 +1,7 @@
 /** The running parts of this feature, as the server, the admin operations and the status use them. */
 
-import type { Host } from '../../../api/admin/feature.ts';
 import type { FailoverService } from '../../../contracts/admin/failover-service.ts';
+import type { Host } from '../../../store/admin/feature.ts';
 import type { Forward } from '../../../store/object/forwarded-request.ts';
 import type { Arbiter } from '../../../store/startup/catalog/arbiter.ts';
 import type { Attachments } from '../group/attachments/attachments.ts';

@@ -3,13 +3,13 @@
  * group's record: while the site is in a group, the node listens for other sites and greets them.
  */
 
-import { throwIfUnconfirmed } from '../../../api/admin/revoke.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
 import { type CopysetError, toCopysetError, unlessNotFound } from '../../../base/errors.ts';
 import type { BackgroundJob } from '../../../base/jobs/runner.ts';
 import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../../../contracts/admin/group-service.ts';
+import { throwIfUnconfirmed } from '../../../contracts/admin/unconfirmed-sites.ts';
 import { type GroupRecord, type Revocation, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { answering, type BlockMethod, type GroupView, type PeerMethod } from '../peers.ts';

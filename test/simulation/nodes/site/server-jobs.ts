@@ -9,7 +9,7 @@
  * - backups and copies of the catalog, which do nothing with PostgreSQL and default options;
  * - scrapes of the metrics, and the keep-alive frames of connections.
  */
-import { ServerAccount } from '../../../../src/api/admin/server-account.ts';
+
 import { steadyClock } from '../../../../src/base/clock.ts';
 import { repairOptions } from '../../../../src/base/config/repair-options.ts';
 import { CopysetError } from '../../../../src/base/errors.ts';
@@ -28,6 +28,7 @@ import { meteredKv, volumeMeter } from '../../../../src/server/monitoring/metere
 import { watchVolumes } from '../../../../src/server/monitoring/monitoring.ts';
 import { storeMetrics } from '../../../../src/server/monitoring/status-metrics.ts';
 import { startDate } from '../../../../src/server/start-date.ts';
+import { ServerAccount } from '../../../../src/store/access/credentials.ts';
 import type { openNode } from '../../../../src/store/cluster/open-node.ts';
 import type { Kv } from '../../../../src/store/kv/kv.ts';
 import type { BackgroundJobs } from '../../../../src/store/maintenance/background-jobs.ts';

@@ -1,9 +1,9 @@
 /** The metrics of the replication between sites. Both ends of a link report it, with the same labels. */
 
-import type { OwnStatus } from '../../../../api/admin/own-status.ts';
-import { inSeconds, type StatusGauge } from '../../../../api/admin/status-gauge.ts';
 import type { Clock } from '../../../../base/clock.ts';
+import type { OwnStatus } from '../../../../contracts/admin/contract.ts';
 import { type BucketLink, lagMsOf, linksOf } from '../../../../contracts/admin/replication-status.ts';
+import { inSeconds, type StatusGauge } from '../../../../store/admin/feature.ts';
 
 export function defineLinks(gauge: StatusGauge, own: StatusGauge<OwnStatus>, clock: Clock): void {
   const each = (name: string, help: string, read: (link: BucketLink) => number | undefined) =>

@@ -1,6 +1,6 @@
 /** The metrics of the deleted versions that a replica keeps. */
 
-import type { StatusGauge } from '../../../../api/admin/status-gauge.ts';
+import type { StatusGauge } from '../../../../store/admin/feature.ts';
 
 export function defineUndo(gauge: StatusGauge): void {
   const each = (name: string, help: string, field: 'versions' | 'bytes') =>
