@@ -25,8 +25,8 @@ const steps: Readonly<Record<string, (folder: string) => Promise<unknown>>> = {
 async function release(dist: string): Promise<void> {
   const changed = await shell(root, 'git status --short');
   if (changed !== '') throw new Error(`A release is built from a commit. Commit or remove these files:\n${changed}`);
-  const obstacle = whyNoDaemon();
-  if (obstacle !== undefined) throw new Error(`The image cannot be built: ${obstacle}. See docs/releasing.md.`);
+  const reason = whyNoDaemon();
+  if (reason !== undefined) throw new Error(`The image cannot be built: ${reason}. See docs/releasing.md.`);
   process.umask(0o022); // everybody must be able to read what the archives contain
   await rm(dist, { recursive: true, force: true });
   const folder = await mkdtemp(join(tmpdir(), 'copyset-release-'));

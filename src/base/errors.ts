@@ -3,7 +3,7 @@
  * generated from this table.
  */
 
-import { becauseOf, isObstacle, obstacles } from './obstacles.ts';
+import { becauseOf, isSubcode, subcodes } from './obstacles.ts';
 
 /** What the caller should do: correct the request, retry, wait, repair data, or report a bug. */
 export type ErrorKind = 'request' | 'retry' | 'wait' | 'repair' | 'bug';
@@ -114,8 +114,8 @@ export class CopysetError extends Error {
     this.name = 'CopysetError';
     this.code = code;
     const { cause, details = {} } = options;
-    const obstacle = cause instanceof CopysetError ? cause.details.obstacle : undefined;
-    this.details = isObstacle(obstacle) ? { ...becauseOf(obstacle), ...details } : details;
+    const subcode = cause instanceof CopysetError ? cause.details.obstacle : undefined;
+    this.details = isSubcode(subcode) ? { ...becauseOf(subcode), ...details } : details;
   }
 
   get kind(): ErrorKind {
@@ -123,8 +123,8 @@ export class CopysetError extends Error {
   }
 
   get hint(): string {
-    const { obstacle } = this.details;
-    return (isObstacle(obstacle) ? obstacles[obstacle] : errorCodes[this.code]).hint;
+    const subcode = this.details.obstacle;
+    return (isSubcode(subcode) ? subcodes[subcode] : errorCodes[this.code]).hint;
   }
 }
 

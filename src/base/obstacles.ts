@@ -1,8 +1,8 @@
 /**
- * The reasons for a refusal that its error code does not tell apart. For example, callers handle a full volume and
- * etcd's quota alike, but they need different remedies. Any client may see these texts, so they contain no names.
+ * A subcode tells apart the causes that share an error code. For example, callers handle a full volume and etcd's quota
+ * alike, but they need different remedies. Any client may see these texts, so they contain no names.
  */
-export const obstacles = {
+export const subcodes = {
   'etcd.quota': {
     text: "The store's metadata has reached the quota of etcd, so writes are refused until an operator makes room",
     hint:
@@ -47,13 +47,16 @@ export const obstacles = {
   },
 } as const;
 
-type Obstacle = keyof typeof obstacles;
+type Subcode = keyof typeof subcodes;
 
-export function isObstacle(name: unknown): name is Obstacle {
-  return typeof name === 'string' && Object.hasOwn(obstacles, name);
+export function isSubcode(name: unknown): name is Subcode {
+  return typeof name === 'string' && Object.hasOwn(subcodes, name);
 }
 
-/** Returns the details for an error. They reach other threads and nodes, and every error that this one causes. */
-export function becauseOf(obstacle: Obstacle) {
-  return { obstacle, hint: obstacles[obstacle].hint };
+/**
+ * Returns the details for an error. They reach other threads and nodes, and every error that this one causes. Released
+ * versions read the subcode from the field `obstacle`, so that name must stay.
+ */
+export function becauseOf(subcode: Subcode) {
+  return { obstacle: subcode, hint: subcodes[subcode].hint };
 }

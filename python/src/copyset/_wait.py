@@ -33,10 +33,10 @@ def wait(
             try:
                 return _check(connection, bucket, key, sites)
             except _NotYet as reason:
-                obstacle = str(reason)
+                state = str(reason)
             except Unavailable as error:
-                obstacle = f"cannot be checked: {error}"
-    raise Timeout(f"after {timeout:g} s, {url} {obstacle}")
+                state = f"cannot be checked: {error}"
+    raise Timeout(f"after {timeout:g} s, {url} {state}")
 
 
 class _NotYet(Exception):

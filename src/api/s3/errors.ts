@@ -5,7 +5,7 @@
  */
 
 import { CopysetError, type ErrorCode, type ErrorDetails, type ErrorKind, toCopysetError } from '../../base/errors.ts';
-import { isObstacle, obstacles } from '../../base/obstacles.ts';
+import { isSubcode, subcodes } from '../../base/obstacles.ts';
 import type { Action, Resource } from '../../contracts/policy/action.ts';
 
 type Entry = { readonly status: number; readonly text: string };
@@ -243,11 +243,11 @@ export function toFailure(thrown: unknown): S3Failure {
   const code = own ?? subjectCode(error) ?? byCode[error.code] ?? byKind[error.kind];
   const { status, text } = s3Codes[code];
   const isSafe = own !== undefined || codesWithSafeMessages.has(error.code) || safeSubjects.has(error.details.what);
-  const obstacle = isObstacle(error.details.obstacle) ? error.details.obstacle : undefined;
-  const fixedText = obstacle === undefined ? (texts[error.code] ?? text) : obstacles[obstacle].text;
+  const subcode = isSubcode(error.details.obstacle) ? error.details.obstacle : undefined;
+  const fixedText = subcode === undefined ? (texts[error.code] ?? text) : subcodes[subcode].text;
   const message = isSafe ? error.message : fixedText;
   // S3 has no codes for these causes, so our own clients get the store's code in a header.
-  const storeCode = error.code === 'block.unavailable' ? error.code : obstacle;
+  const storeCode = error.code === 'block.unavailable' ? error.code : subcode;
   const headers = { ...headersOf(code, error.details), ...(storeCode && { 'x-copyset-error': storeCode }) };
   return { code, status, message, fields: fieldsOf(code, error.details), headers };
 }

@@ -18,7 +18,7 @@ export type JobControl = {
   advance(units: number): void;
   find(finding: Finding): void;
   /** Says what the job is waiting for, or with undefined that it goes on. */
-  waitFor(obstacle: string | undefined): void;
+  waitFor(reason: string | undefined): void;
 };
 
 export type ShownJob = Disposable & Pick<JobControl, 'advance'>;

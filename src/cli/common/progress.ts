@@ -32,18 +32,18 @@ function showAsText(
   volumes: readonly VolumeStatus[],
 ): (progress: JobProgress) => void {
   let shownTenth = -1;
-  let shownObstacle: string | undefined;
+  let shownReason: string | undefined;
   return (progress) => {
     const tenth = Math.floor(fractionDone(progress) * 10);
     for (const { where, problem } of progress.findings ?? [])
       output.note(withVolumeNames(`${where}: ${problem}`, volumes));
-    const isNews = tenth > shownTenth || progress.waitsFor !== shownObstacle;
+    const isNews = tenth > shownTenth || progress.waitsFor !== shownReason;
     const staysVisible = progress.state !== 'running' || (!terminal.errIsTerminal && isNews);
     const text = withVolumeNames(describeProgress(progress), volumes);
     if (staysVisible) output.note(text);
     else output.progress(['move', 'warmup'].includes(progress.kind) ? `${barOf(tenth)} ${text}` : text);
     shownTenth = tenth;
-    shownObstacle = progress.waitsFor;
+    shownReason = progress.waitsFor;
   };
 }
 

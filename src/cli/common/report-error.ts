@@ -5,7 +5,7 @@
 
 import { getSystemErrorMap } from 'node:util';
 import { CopysetError, type ErrorCode, type ErrorKind, toCopysetError } from '../../base/errors.ts';
-import { isObstacle, obstacles } from '../../base/obstacles.ts';
+import { isSubcode, subcodes } from '../../base/obstacles.ts';
 import { cmd } from '../../base/shell.ts';
 import { type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import type { Terminal } from '../../clients/terminal/terminal.ts';
@@ -69,7 +69,7 @@ function hintOf(error: CopysetError): string {
     return `if ${String(details.endpoint)} expects TLS, the endpoint must begin with https://; otherwise try again`;
   if (details.storeCode === 'block.unavailable')
     return '`copyset object lost` lists the objects that cannot be read, and `copyset status` says how to restore them';
-  if (isObstacle(details.storeCode)) return obstacles[details.storeCode].hint;
+  if (isSubcode(details.storeCode)) return subcodes[details.storeCode].hint;
   if (typeof details.hint === 'string') return details.hint;
   if (details.s3 === 'QuotaExceeded') return 'or raise the quota with `copyset bucket quota BUCKET SIZE`';
   if (code === 'not_found' && details.what === 'object') return '`copyset ls -r s3://BUCKET` lists the objects';

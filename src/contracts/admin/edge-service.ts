@@ -63,7 +63,7 @@ export type EdgeStatus = Partial<EdgeUsage> & {
  * Why a machine will not have its part of a pin. `duplicate` is a name that several machines use, and `gone` is a name
  * in the pin that no member has any more. An `unreachable` member has its part, but others cannot read it.
  */
-export type PinObstacle = 'silent' | 'full' | 'failing' | 'encrypted' | 'duplicate' | 'gone' | 'unreachable';
+export type UnmetPinReason = 'silent' | 'full' | 'failing' | 'encrypted' | 'duplicate' | 'gone' | 'unreachable';
 
 export type SitePinStatus = {
   /** `s3://BUCKET/PREFIX` */
@@ -76,7 +76,7 @@ export type SitePinStatus = {
   readonly missingBytes: number;
   /** The machines that have not reported since the pins or the members have changed. */
   readonly waitsFor: readonly string[];
-  readonly unmet: readonly { readonly machine: string; readonly obstacle: PinObstacle }[];
+  readonly unmet: readonly { readonly machine: string; readonly obstacle: UnmetPinReason }[];
 };
 
 export type EdgePin = {

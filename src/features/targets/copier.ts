@@ -19,8 +19,8 @@ import type { Backlog, Due } from './backlog.ts';
 import type { TargetDependencies } from './dependencies.ts';
 import type { Destination } from './destination.ts';
 import { openDestination } from './destinations/open-destination.ts';
-import { type CopyContext, KeyCopy, type Obstacle } from './key-copy.ts';
-import { findHindrance } from './last-files.ts';
+import { type CopyContext, type CopyFailure, KeyCopy } from './key-copy.ts';
+import { findSkipReason } from './last-files.ts';
 import type { LeftoverSearch, SearchContext } from './leftovers.ts';
 
 export type Trouble = Pick<TargetProgress, 'trouble' | 'problem'>;
@@ -189,25 +189,25 @@ export class Copier {
   /** Resolves with undefined if the key is finished, and rejects if the target is in trouble. */
   async #attempt(context: CopyContext, key: string, due: Due): Promise<Again> {
     const copy = await KeyCopy.open(context, key);
-    let obstacle: Obstacle | undefined;
+    let failure: CopyFailure | undefined;
     try {
       const isLogged = Number.isFinite(due.revision);
       const { triedAtMs = context.clock.wallMs() } = due;
-      const hindrance = await copy.run({
+      const skipReason = await copy.run({
         isLoggedDelete: isLogged && due.bytes === 0,
-        findHindrance: (file) =>
-          findHindrance({ ...context, backlog: this.#backlog, triedAtMs, asksTarget: !isLogged }, file),
+        findSkipReason: (file) =>
+          findSkipReason({ ...context, backlog: this.#backlog, triedAtMs, asksTarget: !isLogged }, file),
         beforeLoss: () => this.#withdrawLastFiles(context, key),
       });
-      if (hindrance !== undefined && 'waitsFor' in hindrance) {
+      if (skipReason !== undefined && 'waitsFor' in skipReason) {
         const nowMs = context.clock.monotonicMs();
-        const { waitsFor } = hindrance;
+        const { waitsFor } = skipReason;
         const waits = waitsFor === undefined ? undefined : { key: waitsFor, untilMs: nowMs + maxWaitMs };
         return { notBeforeMs: nowMs + firstPauseMs, waits, triedAtMs };
       }
-      obstacle = hindrance;
+      failure = skipReason;
       this.#outages = 0;
-      if (obstacle === undefined && due.bytes > 0) this.#full = { pauses: 0, untilMs: 0 };
+      if (failure === undefined && due.bytes > 0) this.#full = { pauses: 0, untilMs: 0 };
     } catch (thrown) {
       throwIfAborted(context.signal);
       throwIfBug(thrown);
@@ -220,9 +220,9 @@ export class Copier {
       }
       await checkWritable(context.destination);
       if (failures < maxFailures) return { failures, notBeforeMs: nowMs + pauseAfter(failures, maxPauseMs) };
-      obstacle = { problem: error.message };
+      failure = { problem: error.message };
     }
-    if (obstacle !== undefined) await copy.setAside(obstacle, due.sinceMs);
+    if (failure !== undefined) await copy.setAside(failure, due.sinceMs);
     return undefined;
   }
 

@@ -23,7 +23,7 @@ export type Found = {
   /** Whether the object itself says that it is a copy from this bucket. Its origin then names exactly one version. */
   readonly isSigned?: boolean;
   /** Why nothing can be written under this key, for example because it is the name of a directory. */
-  readonly obstacle?: string;
+  readonly conflict?: string;
 };
 
 export type Write = {

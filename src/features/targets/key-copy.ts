@@ -49,15 +49,15 @@ export function isRetryDue(
 const maxAttemptsKept = 16;
 
 /** Why an object cannot be copied. */
-export type Obstacle = { readonly problem: string; readonly isNameTaken?: true };
+export type CopyFailure = { readonly problem: string; readonly isNameTaken?: true };
 
 /** Why an object is not copied now. Without a key to wait for, it is tried again after a pause. */
-export type Hindrance = Obstacle | { readonly waitsFor: string | undefined };
+export type SkipReason = CopyFailure | { readonly waitsFor: string | undefined };
 
 type CopyHooks = {
   readonly isLoggedDelete: boolean;
   /** Called before a version is written. */
-  readonly findHindrance: (record: VersionRecord) => Promise<Hindrance | undefined>;
+  readonly findSkipReason: (record: VersionRecord) => Promise<SkipReason | undefined>;
   /** Awaited before an object at the target is replaced or deleted. */
   readonly beforeLoss: () => Promise<void>;
 };
@@ -91,7 +91,7 @@ export class KeyCopy {
   }
 
   /** Resolves with the reason if the object is not copied. After an obstacle, the caller must call `setAside`. */
-  async run(hooks: CopyHooks): Promise<Hindrance | undefined> {
+  async run(hooks: CopyHooks): Promise<SkipReason | undefined> {
     const { target, confirmation, signal } = this.#context;
     let current = await this.#findCurrent(this.#key);
     if (current === undefined && !hooks.isLoggedDelete && target.deletes && this.#records.copy !== undefined) {
@@ -130,7 +130,7 @@ export class KeyCopy {
   }
 
   /** Records that the object is not copied, and when to try again. `sinceMs` is explained in `RetryRecord`. */
-  async setAside({ problem, isNameTaken }: Obstacle, sinceMs: number): Promise<void> {
+  async setAside({ problem, isNameTaken }: CopyFailure, sinceMs: number): Promise<void> {
     const { copy, retry } = this.#records;
     const nowMs = this.#nowMs();
     const failures = (retry?.failures ?? 0) + 1;
@@ -148,7 +148,7 @@ export class KeyCopy {
     return current?.isDeleteMarker ? undefined : current;
   }
 
-  async #copy(record: VersionRecord, hooks: CopyHooks): Promise<Hindrance | undefined> {
+  async #copy(record: VersionRecord, hooks: CopyHooks): Promise<SkipReason | undefined> {
     const { target, destination } = this.#context;
     if (record.encryption?.kind === 'sse-c') return { problem: "it is encrypted with a client's key (SSE-C)" };
     if (record.encryption !== undefined && target.encrypted === 'encrypted' && !destination.canEncrypt)
@@ -157,13 +157,13 @@ export class KeyCopy {
       };
     const content = contentOf(target, record, this.#context);
     const found = await destination.find(this.#key, content);
-    if (found?.obstacle !== undefined) return { problem: found.obstacle };
+    if (found?.conflict !== undefined) return { problem: found.conflict };
     const version = versionOf(record);
     const verdict = found === undefined ? 'outdated' : await this.#judge(found, version, content);
     if (verdict === 'foreign' && !target.overwrites) return { problem: nameIsTaken, isNameTaken: true };
     if (verdict !== 'equal') {
-      const hindrance = await hooks.findHindrance(record);
-      if (hindrance !== undefined) return hindrance;
+      const skipReason = await hooks.findSkipReason(record);
+      if (skipReason !== undefined) return skipReason;
       if (found !== undefined) await hooks.beforeLoss();
     }
     const written =
@@ -198,7 +198,7 @@ export class KeyCopy {
       // An expired token causes the same status, but also fails this check.
       return this.#context.destination.checkReachable().then(() => undefined);
     });
-    return found !== undefined && found.obstacle === undefined && !this.#key.endsWith('/');
+    return found !== undefined && found.conflict === undefined && !this.#key.endsWith('/');
   }
 
   /** A missing bucket or an unmounted disk looks like a missing object, and may have returned just before the check. */

@@ -10,7 +10,7 @@ import { findCurrent } from '../../store/catalog/find-version.ts';
 import { listKeys } from '../../store/catalog/listing.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import type { Backlog } from './backlog.ts';
-import { type CopyContext, type Hindrance, versionOf } from './key-copy.ts';
+import { type CopyContext, type SkipReason, versionOf } from './key-copy.ts';
 
 type Search = CopyContext & {
   readonly backlog: Backlog;
@@ -25,7 +25,7 @@ const inspection = { atOnce: 8, maxBytes: 8, bytesOf: () => 1 };
 const never = Number.POSITIVE_INFINITY;
 
 /** Says why the file must not be written yet. The files for which it waits are added to the backlog. */
-export async function findHindrance(search: Search, last: VersionRecord): Promise<Hindrance | undefined> {
+export async function findSkipReason(search: Search, last: VersionRecord): Promise<SkipReason | undefined> {
   if (!isLastFile(last.key)) return undefined;
   const { backlog, target } = search;
   const found: { waitsFor?: string; uncopied?: string } = {};

@@ -14,7 +14,7 @@ import { anySignal, type CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
-import { isObstacle } from '../../base/obstacles.ts';
+import { isSubcode } from '../../base/obstacles.ts';
 import { requireFormatLevel, requireReleasedLevel } from '../../contracts/storage/format-level.ts';
 import type { ProcessId } from '../../contracts/storage/ids.ts';
 import type { Commit, CommitResult, Entry, Expectation, Kv } from '../kv/kv.ts';
@@ -336,7 +336,7 @@ export class Lease {
         this.#checkLapse();
         heartbeat.resolve(true);
       } catch (error) {
-        this.#refusal = isCopysetError(error) && isObstacle(error.details.obstacle) ? error : undefined;
+        this.#refusal = isCopysetError(error) && isSubcode(error.details.obstacle) ? error : undefined;
         heartbeat.resolve(false);
         throwIfBug(error); // After any other failure, `problem` reports the lapse in time.
       }

@@ -20,7 +20,7 @@ import { mostCopies } from '../layout/layout.ts';
 import { classesInUse, planRemoval } from '../maintenance/removal-plan.ts';
 import { asLost, stateOnReturn } from '../maintenance/volume-monitor.ts';
 import { changeManyVolumes, type VolumeChange } from '../replica/change-volumes.ts';
-import { codeObstacle } from '../replica/core/code-fit.ts';
+import { whyCodesDoNotFit } from '../replica/core/code-fit.ts';
 import { type Holdings, haveLastCopies, inClasses } from '../replica/core/may-fail.ts';
 import { atCommit } from '../replica/holdings.ts';
 import { HoldingsScan } from '../replica/holdings-scan.ts';
@@ -55,7 +55,7 @@ export type NodeCounts = {
 };
 
 /** Returns the end of a sentence that says why no node may be given up, if there is a reason. */
-export function obstacleInCounts({ copies, remaining, engines = 0, down, ofCodes }: NodeCounts): string | undefined {
+export function whyNodeIsKept({ copies, remaining, engines = 0, down, ofCodes }: NodeCounts): string | undefined {
   if (ofCodes !== undefined) return ofCodes;
   if (remaining < copies) return `${counted(remaining, 'node is', 'nodes are')} too few for ${copies} copies`;
   return 4 * down > remaining - engines + down ? 'more than a quarter of the nodes are down' : undefined;
@@ -65,8 +65,8 @@ type Dependencies = Pick<NodeDependencies, 'membership' | 'log' | 'clock'> & { r
 type Watched = {
   readonly sinceMs: number;
   downMs: number;
-  obstacle?: string | undefined;
-  failedCheck?: { atMs: number; obstacle: string };
+  reason?: string | undefined;
+  failedCheck?: { atMs: number; reason: string };
 };
 type Evidence = {
   readonly ids: readonly VolumeId[];
@@ -91,8 +91,8 @@ export class LostNodes {
 
   /** The nodes that are down and have not been given up. Only the coordinator knows the obstacles. */
   get absences(): Absence[] {
-    return [...this.#watched].map(([node, { downMs, obstacle }]) =>
-      obstacle === undefined ? { node, lostInMs: Math.max(0, this.#lostAfterMs - downMs) } : { node, obstacle },
+    return [...this.#watched].map(([node, { downMs, reason }]) =>
+      reason === undefined ? { node, lostInMs: Math.max(0, this.#lostAfterMs - downMs) } : { node, obstacle: reason },
     );
   }
 
@@ -116,7 +116,7 @@ export class LostNodes {
       new Set(volumes.map(({ entry }) => storage.registry.nodeOf?.(entry.id))).size;
     const counts = {
       copies: mostCopies(layouts),
-      ofCodes: codeObstacle(layouts, {
+      ofCodes: whyCodesDoNotFit(layouts, {
         before: storage.registry.all().map(({ entry }) => entry),
         after: usable.map(({ entry }) => entry),
         crowding: 'any',
@@ -137,17 +137,17 @@ export class LostNodes {
     const { membership, clock } = this.#deps;
     const watched = this.#watched.get(name) as Watched;
     const isInMaintenance = membership.nodes.some((node) => node.name === name && node.isInMaintenance);
-    watched.obstacle = isInMaintenance ? 'it is in maintenance' : obstacleInCounts(counts);
-    if (watched.obstacle !== undefined || watched.downMs < this.#lostAfterMs) return;
-    watched.obstacle = watched.failedCheck?.obstacle;
+    watched.reason = isInMaintenance ? 'it is in maintenance' : whyNodeIsKept(counts);
+    if (watched.reason !== undefined || watched.downMs < this.#lostAfterMs) return;
+    watched.reason = watched.failedCheck?.reason;
     if (watched.failedCheck !== undefined && clock.monotonicMs() - watched.failedCheck.atMs < recheckMs) return;
     const isRepeated = watched.failedCheck !== undefined;
     const holdings = await this.#holdings.poll({ ...call, sinceMs: watched.sinceMs, isRepeated });
     if (holdings === undefined) return;
     const ids = disks.map(({ entry }) => entry.id);
-    const obstacle = await this.#giveUp(name, { ids, classes, holdings }, call);
-    watched.obstacle = obstacle;
-    if (obstacle !== undefined) watched.failedCheck = { atMs: clock.monotonicMs(), obstacle };
+    const reason = await this.#giveUp(name, { ids, classes, holdings }, call);
+    watched.reason = reason;
+    if (reason !== undefined) watched.failedCheck = { atMs: clock.monotonicMs(), reason };
   }
 
   /**

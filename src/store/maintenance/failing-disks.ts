@@ -12,7 +12,7 @@ import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import type { ClassLayout } from '../layout/layout.ts';
 import { changeVolumes } from '../replica/change-volumes.ts';
-import { drainObstacle, type VolumeSpace } from '../replica/core/drain-safety.ts';
+import { type VolumeSpace, whyDrainIsUnsafe } from '../replica/core/drain-safety.ts';
 import { areGrowing, areRecurring } from '../replica/core/error-history.ts';
 import { type Placed, weakenedClasses } from '../replica/core/may-fail.ts';
 import { LayoutPlanner } from '../replica/layout-planner.ts';
@@ -36,7 +36,7 @@ export class FailingDisks {
   readonly #options: FailingDisksOptions;
   /** A drain that is refused in every round is planned only once. */
   readonly #planner = new LayoutPlanner();
-  #obstacles = new Map<VolumeId, string>();
+  #refusals = new Map<VolumeId, string>();
 
   constructor(options: FailingDisksOptions) {
     this.#options = options;
@@ -48,23 +48,23 @@ export class FailingDisks {
       const counts = this.#options.diskErrors.countOf(entry.id);
       if (counts.errors === 0) return [];
       const state = entry.state === 'active' && areGrowing(counts) ? 'growing' : 'isolated';
-      return { volume: entry.id, ...counts, state, obstacle: this.#obstacles.get(entry.id) };
+      return { volume: entry.id, ...counts, state, obstacle: this.#refusals.get(entry.id) };
     });
   }
 
   async round(signal: AbortSignal): Promise<void> {
     const { diskErrors, log } = this.#options;
-    const obstacles = new Map<VolumeId, string>();
+    const refusals = new Map<VolumeId, string>();
     for (const disk of this.#ownDisks()) {
       const { id: volume, path, state } = disk.entry;
       if (state !== 'active' || !areGrowing(diskErrors.countOf(volume))) continue;
-      const obstacle = this.#localObstacle(volume) ?? (await this.#drain(disk, { signal }));
-      if (obstacle === undefined) continue;
-      obstacles.set(volume, obstacle);
-      if (this.#obstacles.get(volume) !== obstacle)
-        log.warn('The errors of a disk keep growing, but it is not drained.', { volume, path, reason: obstacle });
+      const refusal = this.#whyNotDrained(volume) ?? (await this.#drain(disk, { signal }));
+      if (refusal === undefined) continue;
+      refusals.set(volume, refusal);
+      if (this.#refusals.get(volume) !== refusal)
+        log.warn('The errors of a disk keep growing, but it is not drained.', { volume, path, reason: refusal });
     }
-    this.#obstacles = obstacles;
+    this.#refusals = refusals;
   }
 
   #ownDisks(): RegisteredVolume[] {
@@ -72,7 +72,7 @@ export class FailingDisks {
   }
 
   /** The reasons against a drain that do not depend on the catalog. */
-  #localObstacle(id: VolumeId): string | undefined {
+  #whyNotDrained(id: VolumeId): string | undefined {
     const { autoDrain, diskErrors } = this.#options;
     if (autoDrain === 'off') return 'the option auto-drain is off';
     const other = this.#ownDisks().find(
@@ -92,24 +92,25 @@ export class FailingDisks {
     const reason = `its errors kept growing: ${errors} errors in ${incidents} incidents`;
     const to = { state: 'draining', cause: 'errors', reason } as const;
     const [space, classes] = await Promise.all([measureSpace(storage, call), classesInUse(storage, call)]);
-    let obstacle: string | undefined;
+    let refusal: string | undefined;
     const change = (volumes: readonly VolumeEntry[], all: readonly ClassLayout[]) => {
       const entry = volumes.find((volume) => volume.id === id);
-      if (entry?.state !== 'active' || entry.addedAtMs !== addedAtMs) obstacle = 'it has just been changed';
-      else obstacle = drainObstacle(id, { volumes, space, layouts: all.filter(({ classId }) => classes.has(classId)) });
-      if (entry === undefined || obstacle !== undefined) throw new CopysetError('precondition_failed', 'no drain');
+      if (entry?.state !== 'active' || entry.addedAtMs !== addedAtMs) refusal = 'it has just been changed';
+      else
+        refusal = whyDrainIsUnsafe(id, { volumes, space, layouts: all.filter(({ classId }) => classes.has(classId)) });
+      if (entry === undefined || refusal !== undefined) throw new CopysetError('precondition_failed', 'no drain');
       return [{ ...entry, ...to }];
     };
     const check = (before: Placed, after: Placed) => {
       if (weakenedClasses(before, after, classes).length === 0) return;
-      obstacle = 'too few failure domains would remain for some bucket';
+      refusal = 'too few failure domains would remain for some bucket';
       throw new CopysetError('precondition_failed', 'no drain');
     };
     try {
       await changeVolumes(storage.repair.kv, change, { ...call, check, planner: this.#planner });
     } catch (error) {
-      if (obstacle === undefined) throw error;
-      return obstacle;
+      if (refusal === undefined) throw error;
+      return refusal;
     }
     disk.entry = { ...disk.entry, ...to };
     log.error('The errors of a disk keep growing. Moving its blocks to other volumes.', { volume: id, path, errors });

@@ -9,7 +9,7 @@ import { collectRecords, type Stored, scanRecords } from '../catalog/stored.ts';
 import { type MoveProgress, type MoveResult, moveObjects } from '../object/move-objects.ts';
 import { Pacer } from '../replica/core/pacing.ts';
 import { type Storage, usersAreServed } from '../startup/storage.ts';
-import { obstacleToMove } from './move-gate.ts';
+import { whyMoveMustWait } from './move-gate.ts';
 import { pace } from './repair-throttle.ts';
 
 /** The delay before retrying objects that could not be moved, for example because a volume was full. */
@@ -121,10 +121,10 @@ function progressOf(storage: Storage, job: JobControl): MoveProgress {
       // A conversion that was reversed may need no room at all.
       if (classId !== target) full.clear();
       target = classId;
-      const obstacle = await obstacleToMove(storage.repair, classId, full, job);
-      if (obstacle !== undefined) fullSinceMs = undefined;
-      job.waitFor(obstacle);
-      return obstacle !== undefined;
+      const reason = await whyMoveMustWait(storage.repair, classId, full, job);
+      if (reason !== undefined) fullSinceMs = undefined;
+      job.waitFor(reason);
+      return reason !== undefined;
     },
     wasFull: () => wasFull,
     onFull: (error) => {

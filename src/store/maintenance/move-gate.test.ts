@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest';
 import { startCodedStorage } from '../../../test/support/coded-blocks.ts';
 import { present } from '../../base/assert.ts';
-import { obstacleToMove } from './move-gate.ts';
+import { whyMoveMustWait } from './move-gate.ts';
 
 test('a conversion to a code waits for an offline volume', async () => {
   const { registry, repair, classId } = await startCodedStorage('2+2');
   const first = present(registry.all()[0], 'a volume');
   first.isOffline = true;
-  expect(await obstacleToMove(repair, classId, new Set())).toContain(first.entry.id);
+  expect(await whyMoveMustWait(repair, classId, new Set())).toContain(first.entry.id);
   first.isOffline = false;
-  expect(await obstacleToMove(repair, classId, new Set())).toBeUndefined();
+  expect(await whyMoveMustWait(repair, classId, new Set())).toBeUndefined();
 });

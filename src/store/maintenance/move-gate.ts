@@ -11,7 +11,7 @@ const volumesOf = memoize((layout: ClassLayout) => [...new Set(layout.copysets.f
  * Describes what a move into the class must wait for. Resolves with undefined if the move may go on. `full` has the
  * volumes that have refused one of its blocks.
  */
-export async function obstacleToMove(
+export async function whyMoveMustWait(
   { layouts, registry, room }: Storage['repair'],
   classId: number,
   full: ReadonlySet<VolumeId>,

@@ -33,7 +33,7 @@ const sequences = ['backup.failed', 'backup.drill_failed', 'backup.prune_failed'
 const temporaryWarnings = /^(job\.failing|clock\.|site\.failed_over|edge\.disconnected|volume\.(failing|unbalanced))/;
 
 /** `id` stays the same while the numbers in `text` change. */
-type Obstacle = { readonly node: Node; readonly id: string; readonly text: string; readonly issue?: Issue };
+type Blocker = { readonly node: Node; readonly id: string; readonly text: string; readonly issue?: Issue };
 
 type RecoveryOptions = {
   readonly maySkipTime?: boolean;
@@ -57,25 +57,25 @@ export async function recover(world: World, step?: Step, options: RecoveryOption
   for (let changedMs = startedMs; ; await sleep(pollMs)) {
     for (const host of deployment.hosts) host.boot();
     const statuses = await Promise.all(deployment.nodes.map((node) => node.status()));
-    const obstacles = deployment.nodes.flatMap((node, at) => obstaclesAt(node, statuses[at], startedMs, options));
-    if (obstacles.length === 0) return true;
+    const blockers = deployment.nodes.flatMap((node, at) => blockersAt(node, statuses[at], startedMs, options));
+    if (blockers.length === 0) return true;
     for (const [at, node] of deployment.nodes.entries()) await deleteLeftovers(world, node, statuses[at]?.issues);
     if (
       maySkipTime &&
       world.lastLeapMs !== undefined &&
-      obstacles.every(({ text }) => /job "[a-z ]*scrubber"/.test(text))
+      blockers.every(({ text }) => /job "[a-z ]*scrubber"/.test(text))
     ) {
       await skipPauseOfScrub(world, world.lastLeapMs);
       return await recover(world, step, { ...options, maySkipTime: false });
     }
     const allowedMs = withinMs ?? Math.min(changedMs - startedMs + patienceMs, 3 * patienceMs);
-    if (now() > startedMs + allowedMs) return giveUp(world, statuses, obstacles);
-    for (const { id, issue } of obstacles.filter(({ id }) => !attempts.has(id))) {
+    if (now() > startedMs + allowedMs) return giveUp(world, statuses, blockers);
+    for (const { id, issue } of blockers.filter(({ id }) => !attempts.has(id))) {
       attempts.set(id, { count: 0, dueMs: now() + (issue?.code === 'site.failed_over' ? 3_000 : hesitationMs) });
       changedMs = now();
     }
-    const dueMsOf = ({ id }: Obstacle) => attempts.get(id)?.dueMs ?? 0;
-    const [next] = obstacles
+    const dueMsOf = ({ id }: Blocker) => attempts.get(id)?.dueMs ?? 0;
+    const [next] = blockers
       .filter((each) => each.issue && remediesFor(world, each.issue).length > 0 && dueMsOf(each) < now())
       .sort((left, right) => dueMsOf(left) - dueMsOf(right));
     if (next?.issue === undefined) continue;
@@ -94,9 +94,9 @@ function remediesFor(world: World, issue: Issue): Remedy[] {
   return permittedRemedies(world, issue).filter(({ line }) => !forLostMachines.test(line));
 }
 
-function giveUp({ timeline }: World, statuses: readonly unknown[], obstacles: readonly Obstacle[]): false {
+function giveUp({ timeline }: World, statuses: readonly unknown[], blockers: readonly Blocker[]): false {
   for (const status of statuses) timeline.log('last-status', JSON.stringify(status));
-  for (const { node, text } of new Map(obstacles.map((each) => [each.id, each])).values())
+  for (const { node, text } of new Map(blockers.map((each) => [each.id, each])).values())
     timeline.report('advice', `${node.name} still says: ${text}`);
   return false;
 }
@@ -154,30 +154,24 @@ export async function adviseDuringOutage(world: World, outside: readonly Node[])
   }
 }
 
-function obstaclesAt(
-  node: Node,
-  status: StoreStatus | undefined,
-  sinceMs: number,
-  options: RecoveryOptions,
-): Obstacle[] {
-  const obstacle = (subject: string, text: string) => ({ node, id: `${node.site} ${subject}`, text });
-  if (status === undefined) return [obstacle(node.name, 'nothing, because it does not answer.')];
-  const obstacleOf = (issue: Issue) => ({
-    ...obstacle(`${issue.code} ${JSON.stringify(issue.about)}`, `[${issue.code}] ${issue.message}`),
+function blockersAt(node: Node, status: StoreStatus | undefined, sinceMs: number, options: RecoveryOptions): Blocker[] {
+  const blocker = (subject: string, text: string) => ({ node, id: `${node.site} ${subject}`, text });
+  if (status === undefined) return [blocker(node.name, 'nothing, because it does not answer.')];
+  const blockerOf = (issue: Issue) => ({
+    ...blocker(`${issue.code} ${JSON.stringify(issue.about)}`, `[${issue.code}] ${issue.message}`),
     issue,
   });
   const issues = (status.issues ?? []).filter(
     ({ code, severity }) => severity === 'problem' || temporaryWarnings.test(code),
   );
-  if (issues.length > 0) return issues.map(obstacleOf);
-  if (!isWhole(status.safety)) return [obstacle('safety', status.summary)];
+  if (issues.length > 0) return issues.map(blockerOf);
+  if (!isWhole(status.safety)) return [blocker('safety', status.summary)];
   const change = unfinishedChange(status);
-  if (change !== undefined) return [obstacle('members', change)];
+  if (change !== undefined) return [blocker('members', change)];
   // After a clock was corrected, the schedule must replace such a backup by itself.
-  if ((status.backups?.backup.lastGoodMs ?? 0) > now())
-    return [obstacle('backup', 'its last backup is in the future.')];
+  if ((status.backups?.backup.lastGoodMs ?? 0) > now()) return [blocker('backup', 'its last backup is in the future.')];
   const goodStates = options.isBusy ? ['in-sync', 'catching-up'] : ['in-sync'];
   return linksOf(status.replication ?? [])
     .filter(({ state, watermarkMs = 0 }) => !goodStates.includes(state) || watermarkMs < sinceMs)
-    .map((link) => obstacle(`${link.bucket} ${link.from} ${link.to}`, `a link is behind: ${JSON.stringify(link)}`));
+    .map((link) => blocker(`${link.bucket} ${link.from} ${link.to}`, `a link is behind: ${JSON.stringify(link)}`));
 }

@@ -20,8 +20,9 @@ import { CopysetProgram } from '../../support/dev-process.ts';
 import { bytesOnDisks, remoteWithNarrowKey, startNodes } from './support.ts';
 
 const chart = fileURLToPath(new URL('../../../deploy/helm/copyset', import.meta.url));
-const obstacle = whyNoEtcd();
-const tools = obstacle === undefined ? await programsOf('kubernetes', [...clients, ...servers]) : { missing: obstacle };
+const skipReason = whyNoEtcd();
+const tools =
+  skipReason === undefined ? await programsOf('kubernetes', [...clients, ...servers]) : { missing: skipReason };
 const reason = 'missing' in tools ? tools.missing : undefined;
 
 /** An API server and a scheduler on the loopback address. */

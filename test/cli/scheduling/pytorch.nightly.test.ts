@@ -23,8 +23,8 @@ for at, samples in enumerate(${JSON.stringify(Array.from({ length: files }, (_, 
     with store.open(f"data/train/{at}", "wb") as file:
         torch.save((inputs, inputs.sum(1, keepdim=True)), file)`;
 
-const obstacle = whyNoEtcd();
-const torch = obstacle === undefined ? await installTorch() : { missing: obstacle };
+const skipReason = whyNoEtcd();
+const torch = skipReason === undefined ? await installTorch() : { missing: skipReason };
 const reason = 'missing' in torch ? torch.missing : undefined;
 
 describe.skipIf(reason !== undefined)(`PyTorch${reason === undefined ? '' : `, skipped: ${reason}`}`, () => {

@@ -91,8 +91,8 @@ test('a second command that is interrupted leaves no key behind that the catalog
   const ann = await site.admin.createKey({ name: 'ann', policy: allowAll });
   await site.admin.replaceRootKey({});
   // A directory in its place makes the second key impossible to save.
-  const obstacle = join(site.directory, 'next-root-key.json.new');
-  await mkdir(join(obstacle, 'entry'), { recursive: true });
+  const blockedPath = join(site.directory, 'next-root-key.json.new');
+  await mkdir(join(blockedPath, 'entry'), { recursive: true });
   await expect(site.admin.replaceRootKey({})).rejects.toThrow();
   await site.stop();
   await site.start();

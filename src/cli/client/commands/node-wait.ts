@@ -27,7 +27,7 @@ export const nodeWait = defineCommand({
     for (let shown: string | undefined; ; await systemClock.sleep(pauseMs)) {
       const {
         status,
-        waitFor: obstacle,
+        waitFor: reason,
         refusal,
       } = await ask(() => connect(dir)).catch((error: unknown): Answer => {
         throwIfBug(error);
@@ -36,14 +36,14 @@ export const nodeWait = defineCommand({
       });
       if (status !== undefined) answeredMs = waitedMs();
       if (refusal !== undefined && !force) throw new CopysetError('precondition_failed', refusal);
-      if (status !== undefined && obstacle === undefined) {
+      if (status !== undefined && reason === undefined) {
         const { node, survives, summary } = status;
         output.value({ node, survives, waitedMs: answeredMs }, () => `${survives?.summary ?? summary}\n`);
         return exitCodes.ok;
       }
-      if (waitedMs() >= waitTimeoutMs) throw new CopysetError('timeout', `Do not stop this node yet: ${obstacle}`);
-      if (obstacle !== shown) output.note(`waiting: ${obstacle}`);
-      shown = obstacle;
+      if (waitedMs() >= waitTimeoutMs) throw new CopysetError('timeout', `Do not stop this node yet: ${reason}`);
+      if (reason !== shown) output.note(`waiting: ${reason}`);
+      shown = reason;
     }
   },
 });

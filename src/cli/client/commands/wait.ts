@@ -39,7 +39,7 @@ export const wait = defineCommand({
     const waitedMs = () => Math.round(systemClock.monotonicMs() - startedAtMs);
     using limit = waitTimeoutMs === undefined ? undefined : deadline(systemClock, waitTimeoutMs, 'waiting');
     const options = { signal: limit?.signal };
-    let obstacle: string | undefined;
+    let reason: string | undefined;
     try {
       for await (const state of watch({ call, context, path, siteCount }, options)) {
         if (typeof state !== 'string') {
@@ -52,14 +52,14 @@ export const wait = defineCommand({
           output.progress(
             `waiting (${printDuration(waitedMs())}): the ${isFolder(path) ? 'checkpoint' : 'object'} ${state}`,
           );
-        else if (state !== obstacle) output.note(`waiting: ${object} ${state}`);
-        obstacle = state;
+        else if (state !== reason) output.note(`waiting: ${object} ${state}`);
+        reason = state;
       }
       return exitCodes.ok;
     } catch (error) {
       output.progress('');
       if (limit?.signal.aborted !== true) throw error;
-      const message = `after ${printDuration(waitedMs())}, ${object} ${obstacle ?? 'could not be checked'}`;
+      const message = `after ${printDuration(waitedMs())}, ${object} ${reason ?? 'could not be checked'}`;
       throw withHint(new CopysetError('timeout', message), '`copyset status` shows how far the replication has come');
     }
   },
@@ -120,11 +120,11 @@ async function check(client: S3Client, goal: Goal, options: CallOptions): Promis
   const { checkpoint, siteCount, requiredSites, absentSite } = progress;
   const wanted = wantedSites({ path, siteCount: goal.siteCount ?? requiredSites }, siteCount);
   if (absentSite !== undefined && wanted === siteCount) {
-    const obstacle = `cannot reach ${wanted} sites, because site ${absentSite} has not returned since the failover`;
+    const reason = `cannot reach ${wanted} sites, because site ${absentSite} has not returned since the failover`;
     // Only a command with --timeout has a signal. Any other one could hold up its job for days.
-    if (options.signal !== undefined) return obstacle;
+    if (options.signal !== undefined) return reason;
     const advice = `Give --sites ${wanted - 1} to go on without it, or --timeout to wait for it`;
-    throw new CopysetError('precondition_failed', `${printS3Location(path)} ${obstacle}. ${advice}`);
+    throw new CopysetError('precondition_failed', `${printS3Location(path)} ${reason}. ${advice}`);
   }
   if (checkpoint === undefined) return 'has not been committed yet';
   if (checkpoint.change !== undefined) return `has changed since its commit: ${checkpoint.change}`;

@@ -69,10 +69,10 @@ function parentsOf(name: string): string[] {
 
 export const nothingDeleted = 'Nothing was deleted, because there were errors. Fix them, or use --exclude.';
 
-/** A download to `path` that waits until the files in `obstacles` are deleted. `run` reports its own failure. */
+/** A download to `path` that waits until the files in `conflicts` are deleted. `run` reports its own failure. */
 export type PostponedDownload = {
   readonly path: string;
-  readonly obstacles: readonly string[];
+  readonly conflicts: readonly string[];
   readonly run: () => Promise<unknown>;
 };
 
@@ -163,8 +163,8 @@ async function deleteFiles(root: string, plan: TransferPlan, deletion: Deletion)
     else if (!(await plan.directory.isAllocated(name)) && !(await isInSource(name, plan, deletion)) && !isKept(name))
       extra.add(path);
   }
-  for (const { path, obstacles } of postponed) {
-    const staying = obstacles.find((file) => !extra.has(file));
+  for (const { path, conflicts } of postponed) {
+    const staying = conflicts.find((file) => !extra.has(file));
     if (staying !== undefined)
       fail(
         path,

@@ -169,8 +169,8 @@ type Postponing = {
 async function runOrPostpone(transfer: Transfer, how: Postponing): Promise<CopyResult> {
   const { postponed, progress, runNow } = how;
   const isLast = isLastFile(transfer.name ?? '');
-  const obstacles = (await filesInTheWay(transfer.to)) ?? (isLast && postponed.length > 0 ? [] : undefined);
-  if (obstacles === undefined) return await runNow(transfer);
+  const conflicts = (await filesInTheWay(transfer.to)) ?? (isLast && postponed.length > 0 ? [] : undefined);
+  if (conflicts === undefined) return await runNow(transfer);
   // The check reserves the name of the file, so it must run only once.
   const checked = Promise.resolve(transfer.check?.());
   const check = () => checked;
@@ -184,7 +184,7 @@ async function runOrPostpone(transfer: Transfer, how: Postponing): Promise<CopyR
     if (!isLast || progress.failed === 0) return await transfer.run();
     throw new CopysetError('conflict', 'not copied, because it marks its folder as complete, and there were errors');
   };
-  postponed.push({ path: transfer.to, obstacles, run: () => runNow({ ...transfer, check, run }) });
+  postponed.push({ path: transfer.to, conflicts, run: () => runNow({ ...transfer, check, run }) });
   return 'done';
 }
 

@@ -170,7 +170,7 @@ export class Backups {
       throwIfAborted(this.#stopping.signal);
       const same = this.#running.get(key);
       if (kind !== 'backup' && same?.request === request) return yield* same.follow(options);
-      const other = findObstacle(subject, jobs.running(), elsewhere);
+      const other = findConflictingJob(subject, jobs.running(), elsewhere);
       if (other === undefined) break;
       if (isScheduled) return;
       yield other;
@@ -243,7 +243,7 @@ function keyOf({ kind, bucket = '' }: Pick<JobProgress, 'kind' | 'bucket'>): str
 }
 
 /** Returns a job on this node or another one that must end first. */
-function findObstacle(subject: Subject, here: readonly JobProgress[], elsewhere: readonly JobProgress[]) {
+function findConflictingJob(subject: Subject, here: readonly JobProgress[], elsewhere: readonly JobProgress[]) {
   const excluded: readonly JobKind[] = exclusions[subject.kind];
   const other = [...here, ...elsewhere].find((job) => excluded.includes(job.kind) || keyOf(job) === keyOf(subject));
   if (other !== undefined || subject.kind !== 'restore') return other;

@@ -1,7 +1,7 @@
 /** Decides from the reports of an edge's machines how far its pins are loaded. */
 
 import { sh } from '../../../base/shell.ts';
-import type { EdgeStatus, PinObstacle, SitePinStatus } from '../../../contracts/admin/edge-service.ts';
+import type { EdgeStatus, SitePinStatus, UnmetPinReason } from '../../../contracts/admin/edge-service.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import type { PinsReport, SitePins } from '../../../store/catalog/records/edge-pins.ts';
 import { printPath } from './pin-path.ts';
@@ -66,7 +66,7 @@ function stateOf(
   return uncacheableBytes > 0 ? 'encrypted' : 'loaded';
 }
 
-const explanations: Readonly<Record<PinObstacle, (names: string) => string>> = {
+const explanations: Readonly<Record<UnmetPinReason, (names: string) => string>> = {
   silent: (names) => `The edge is silent on ${names}; check that it runs there and can reach this site.`,
   full: (names) => `The cache is full on ${names}; raise --budget there, or unpin something.`,
   failing: (names) => `Loading fails on ${names}; the edge's log there says why.`,
@@ -90,7 +90,7 @@ export function printNames(names: readonly string[]): string {
 }
 
 /** These obstacles have warnings of their own, and are no reason to remove a pin. */
-const warnedElsewhere: readonly PinObstacle[] = ['silent', 'duplicate', 'unreachable'];
+const warnedElsewhere: readonly UnmetPinReason[] = ['silent', 'duplicate', 'unreachable'];
 
 export function warnAboutPins({ name, pins = [] }: EdgeStatus): Issue[] {
   return pins

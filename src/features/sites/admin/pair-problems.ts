@@ -36,14 +36,14 @@ export async function judgePair(
   const degradation = `site ${site} does not protect ${nameBuckets(unprotected)}`;
   const [first] = missing;
   if (first === undefined) return { issues, optedOut, ...(twin.length > 0 && { degradation }) };
-  const obstacle =
+  const reason =
     partner.state === 'unreachable'
       ? `Site ${site} is unreachable.`
       : await sites.replication.whyUnprotected(first, options);
   const named = nameBuckets(missing.map(({ name }) => ({ bucket: name })));
   const text = (offer: Offer) =>
     `Site ${site} does not protect ${named}, which will not fail over if this site is lost. ` +
-    (obstacle === undefined ? '' : `The obstacle for s3://${first.name}: ${obstacle} `) +
+    (reason === undefined ? '' : `The obstacle for s3://${first.name}: ${reason} `) +
     `Each bucket gets its standby by itself as soon as that is possible. To go without, run ${offer(optOut(first))}.`;
   issues.push(issue('replication.unprotected', { site, buckets: missing.map(({ name }) => name) }, text));
   return { issues, optedOut, degradation };

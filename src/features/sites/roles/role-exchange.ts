@@ -206,8 +206,8 @@ async function createReplica(
   const isTaken = existing !== undefined && !(existing.sites && takesBack(roles, existing.sites));
   if (isTaken && !(await isPlaceholder(deps.context.kv, existing, options))) {
     // Without a report, the home would take this site for unreachable.
-    const obstacle = existing.id === id ? independentCopy(name, self.name) : nameTaken(name, self.name);
-    const problem = `${obstacle.message}.`;
+    const refusal = existing.id === id ? independentCopy(name, self.name) : nameTaken(name, self.name);
+    const problem = `${refusal.message}.`;
     const progress = { isScanning: true, leftVersions: 0, leftBytes: 0, periodMs: pauseMs, problem };
     await ask(home, reportProgress, { name, id, roles, ...progress }, options);
     return;

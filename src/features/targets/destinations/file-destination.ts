@@ -188,6 +188,6 @@ function foundOf({ bytes, modifiedAtMs }: Pick<FileEntry, 'bytes' | 'modifiedAtM
   return { origin: `${bytes} ${modifiedAtMs}`, etag: '' };
 }
 
-function blocked(obstacle: string): Found {
-  return { origin: '', etag: '', obstacle };
+function blocked(conflict: string): Found {
+  return { origin: '', etag: '', conflict };
 }

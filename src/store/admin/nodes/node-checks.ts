@@ -1,5 +1,4 @@
 /** Decides whether an operator may drain, replace or forget a node. Every refusal says what to do instead. */
-
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
@@ -10,11 +9,9 @@ import type { NodeState } from '../../catalog/nodes.ts';
 import type { VolumeEntry } from '../../catalog/records/volume-entry.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { disksByNode } from '../../cluster/lost-nodes.ts';
-import type { ClassLayout } from '../../layout/layout.ts';
-import { mostCopies } from '../../layout/layout.ts';
+import { type ClassLayout, mostCopies } from '../../layout/layout.ts';
 import { findLostObjects } from '../../maintenance/loss-search.ts';
 import { classesInUse, planRemoval, type RemovalPlan } from '../../maintenance/removal-plan.ts';
-import { codeObstacle } from '../../replica/core/code-fit.ts';
 import { type Holdings, haveLastCopies, inClasses, weakenedClasses } from '../../replica/core/may-fail.ts';
 import { readHoldings } from '../../replica/holdings.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
@@ -24,6 +21,7 @@ import { locateMembers } from '../status/catalog-machines.ts';
 import { whyCatalogStops } from '../status/catalog-survival.ts';
 import { gatherReports, silentNodes, withOwnReport } from '../status/node-reports.ts';
 import { refuseWeakening } from '../status/survival.ts';
+import { whyCodesDoNotFit } from '../../store/replica/core/code-fit.ts';
 
 export type NodeChange = {
   /** `drain`, `replace` or `forget`. */
@@ -266,10 +264,10 @@ export function refuseTooFewForCodes(
   const inUse = layouts.filter(({ classId }) => classes.has(classId));
   const after = volumes.filter(({ id }) => !ids.includes(id));
   const crowding = ids.some((id) => registry.isAvailable(id)) ? 'survivable' : 'any';
-  const obstacle = codeObstacle(inUse, { before: volumes, after, crowding });
-  if (obstacle === undefined || by === node) return;
+  const shortfall = whyCodesDoNotFit(inUse, { before: volumes, after, crowding });
+  if (shortfall === undefined || by === node) return;
   throw refusal(
-    `Without node ${node}, ${obstacle}. Start another node with as many disks, ` +
+    `Without node ${node}, ${shortfall}. Start another node with as many disks, ` +
       `and run ${cmd`copyset node replace ${node} NEW`}.`,
   );
 }

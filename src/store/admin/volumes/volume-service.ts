@@ -1,5 +1,4 @@
 /** The admin operations that add, drain, retire, replace and forget volumes while the store is serving. */
-
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
@@ -11,14 +10,7 @@ import { cmd } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
 import type { JobKind } from '../../../contracts/admin/contract.ts';
 import { isTrial } from '../../../contracts/admin/shared-disks.ts';
-import type {
-  AddedVolume,
-  Forcing,
-  NewVolume,
-  VolumeService,
-  VolumeSettings,
-  VolumeStatus,
-} from '../../../contracts/admin/volume-service.ts';
+import type { AddedVolume, Forcing, NewVolume, VolumeService, VolumeSettings, VolumeStatus } from '../../../contracts/admin/volume-service.ts';
 import { isCodedClass } from '../../../contracts/storage/erasure-code.ts';
 import { parseId, type VolumeId } from '../../../contracts/storage/ids.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
@@ -29,15 +21,8 @@ import type { ClassLayout } from '../../layout/layout.ts';
 import { cannotReplace } from '../../maintenance/adopt.ts';
 import { classesInUse } from '../../maintenance/removal-plan.ts';
 import { stateOnReturn } from '../../maintenance/volume-monitor.ts';
-import {
-  changeVolumes,
-  type NewMember,
-  previewLayouts,
-  registerVolume,
-  setVolumeState,
-  type VolumeChange,
-} from '../../replica/change-volumes.ts';
-import { codeObstacle, type Shrinking } from '../../replica/core/code-fit.ts';
+import { changeVolumes, type NewMember, previewLayouts, registerVolume, setVolumeState, type VolumeChange } from '../../replica/change-volumes.ts';
+import type { Shrinking } from '../../replica/core/code-fit.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
 import type { Storage } from '../../startup/storage.ts';
 import { sharesDiskWith } from '../../startup/volumes/volumes.ts';
@@ -49,6 +34,7 @@ import { countDomains, movedWithout, refuseEndOfTrial, withDomains } from './tri
 import { volumeStatus, volumeStatuses } from './volume-status.ts';
 import { reweight } from './volume-weights.ts';
 import { waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
+import { whyCodesDoNotFit } from '../../store/replica/core/code-fit.ts';
 
 export const operatorReason = 'asked for by an operator';
 const maxAdditions = 256;
@@ -152,11 +138,11 @@ async function changeVolume(
 }
 
 function refuseIfCodeNeeds(id: VolumeId, inUse: readonly ClassLayout[], volumes: Omit<Shrinking, 'crowding'>): void {
-  const obstacle = codeObstacle(inUse, { ...volumes, crowding: 'survivable' });
-  if (obstacle === undefined) return;
+  const shortfall = whyCodesDoNotFit(inUse, { ...volumes, crowding: 'survivable' });
+  if (shortfall === undefined) return;
   throw new CopysetError(
     'precondition_failed',
-    `Without volume ${id}, ${obstacle}. Replace it by a disk with \`copyset volume replace\`, or add a disk first.`,
+    `Without volume ${id}, ${shortfall}. Replace it by a disk with \`copyset volume replace\`, or add a disk first.`,
   );
 }
 

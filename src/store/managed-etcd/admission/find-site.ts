@@ -19,8 +19,8 @@ import type { ManagedNode } from '../managed-node.ts';
 import { callNode, openEntrance, siteEntrance } from '../site-calls.ts';
 import { checkDisks, inspectDirectory, type NewNode } from './check-machine.ts';
 
-/** `obstacle` says why a peer without a site cannot count as empty. */
-type PeerState = { readonly hasSite: boolean; readonly obstacle?: string | undefined };
+/** `doubt` says why a peer without a site cannot count as empty. */
+type PeerState = { readonly hasSite: boolean; readonly doubt?: string | undefined };
 
 export type Search = NewNode & {
   readonly siteKey: string;
@@ -54,11 +54,9 @@ export async function findSite(search: Search, call: CallOptions): Promise<strin
     const states = await Promise.all(peers.map(stateOf));
     const withSite = states.flatMap(({ address, hasSite }) => (hasSite ? address : []));
     if (withSite.length > 0) return withSite;
-    const obstacles = states.flatMap(({ address, obstacle }) =>
-      obstacle === undefined ? [] : `${address} ${obstacle}`,
-    );
-    if (obstacles.length === 0 && self === peers[0]) return [];
-    search.onWaiting([`${peers[0]} founds a site once all peers say that they are empty`, ...obstacles].join('; '));
+    const doubts = states.flatMap(({ address, doubt }) => (doubt === undefined ? [] : `${address} ${doubt}`));
+    if (doubts.length === 0 && self === peers[0]) return [];
+    search.onWaiting([`${peers[0]} founds a site once all peers say that they are empty`, ...doubts].join('; '));
   }
 }
 
@@ -66,10 +64,10 @@ async function ownState(node: NewNode): Promise<PeerState> {
   try {
     const { store } = await inspectDirectory(node.directory);
     await checkDisks(node, undefined);
-    return { hasSite: false, obstacle: store && `has the data directory of store ${store.storeId}` };
+    return { hasSite: false, doubt: store && `has the data directory of store ${store.storeId}` };
   } catch (error) {
     throwIfBug(error);
-    return { hasSite: false, obstacle: `may have data (${toCopysetError(error).message})` };
+    return { hasSite: false, doubt: `may have data (${toCopysetError(error).message})` };
   }
 }
 
@@ -78,6 +76,6 @@ async function askPeer(address: string, siteKey: string, call: CallOptions): Pro
     return await callNode({ ...siteEntrance(siteKey), address }, peerStateCall, undefined, call);
   } catch (error) {
     throwIfBug(error);
-    return { hasSite: false, obstacle: `is silent or has another site key (${toCopysetError(error).message})` };
+    return { hasSite: false, doubt: `is silent or has another site key (${toCopysetError(error).message})` };
   }
 }

@@ -99,10 +99,10 @@ export class SiteVoters {
       await this.markLeaving(name, call);
       const survey = await this.#survey(call);
       if (!survey.listed.some((member) => member.name === name)) return;
-      const obstacle = whyVoterStays(name, survey);
-      if (obstacle === undefined) unblockedMs = clock.monotonicMs();
+      const refusal = whyVoterStays(name, survey);
+      if (refusal === undefined) unblockedMs = clock.monotonicMs();
       else if (clock.monotonicMs() - unblockedMs > maxBlockedMs)
-        throw new CopysetError('precondition_failed', `The data has moved, but keep node ${name} running. ${obstacle}`);
+        throw new CopysetError('precondition_failed', `The data has moved, but keep node ${name} running. ${refusal}`);
     }
   }
 

@@ -226,8 +226,8 @@ export class Collector {
     this.#knownReferences = new KnownReferences({ ...this.#options, kv: this.#catalog, raiseBarrier }, marks);
   }
 
-  async #waitFor<T>(obstacle: Pick<WriteBarrier, 'waitingFor'>, work: Promise<T>): Promise<T> {
-    this.#waitsFor = obstacle;
+  async #waitFor<T>(awaited: Pick<WriteBarrier, 'waitingFor'>, work: Promise<T>): Promise<T> {
+    this.#waitsFor = awaited;
     try {
       return await work;
     } finally {

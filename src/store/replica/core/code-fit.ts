@@ -77,7 +77,7 @@ export type Shrinking = {
 };
 
 /** Returns why a coded class among `layouts` cannot do with the volumes of `after`, as the end of a sentence. */
-export function codeObstacle(
+export function whyCodesDoNotFit(
   layouts: readonly ClassLayout[],
   { before, after, crowding }: Shrinking,
 ): string | undefined {

@@ -7,7 +7,7 @@ import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { kindOf, type VolumeEntry } from '../../catalog/records/volume-entry.ts';
 import type { ClassLayout, LayoutVolume } from '../../layout/layout.ts';
 import { sharesOf } from './class-shares.ts';
-import { codeObstacle } from './code-fit.ts';
+import { whyCodesDoNotFit } from './code-fit.ts';
 
 export type VolumeSpace = {
   readonly liveBytes: number;
@@ -32,7 +32,7 @@ const maxFill = 0.85;
 const maxDrainedShare = 1 / 4;
 
 /** Returns why the volume must not be drained now, as the end of a sentence, or undefined if it may be. */
-export function drainObstacle(id: VolumeId, facts: DrainFacts): string | undefined {
+export function whyDrainIsUnsafe(id: VolumeId, facts: DrainFacts): string | undefined {
   const { volumes, layouts, space } = facts;
   const active = volumes.filter(({ state }) => state === 'active');
   const silent = active.find((volume) => !space.has(volume.id));
@@ -43,7 +43,7 @@ export function drainObstacle(id: VolumeId, facts: DrainFacts): string | undefin
     return 'too many other volumes were drained and have not been replaced';
   const before = active.map((entry) => ({ ...entry, kind: kindOf(entry) }));
   const after = before.filter((volume) => volume.id !== id);
-  const ofCodes = codeObstacle(layouts, { before, after, crowding: 'none' });
+  const ofCodes = whyCodesDoNotFit(layouts, { before, after, crowding: 'none' });
   if (ofCodes !== undefined) return ofCodes;
   if (!layouts.every((layout) => keepsRule(layout, before, after)))
     return 'too few volumes of its kind would remain for the placement rule of some bucket';

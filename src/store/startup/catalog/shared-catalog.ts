@@ -185,9 +185,9 @@ export class CatalogSpace {
 
   /** Lets `status` show at once why a commit was refused. */
   noteFailure(error: unknown): void {
-    const obstacle = isCopysetError(error) ? error.details.obstacle : undefined;
-    if (obstacle === 'etcd.quota' && !this.isFull) this.#nextCheckMs = 0;
-    if (obstacle !== 'postgres.disk') return;
+    const subcode = isCopysetError(error) ? error.details.obstacle : undefined;
+    if (subcode === 'etcd.quota' && !this.isFull) this.#nextCheckMs = 0;
+    if (subcode !== 'postgres.disk') return;
     if (this.refusal === undefined) this.#log.warn(fullPostgres.message, { error });
     this.#postgresFullUntilMs = systemClock.monotonicMs() + postgresFullForMs;
   }

@@ -19,12 +19,13 @@ import { releaseFile } from '../release-files.ts';
 
 const execute = promisify(execFile);
 const scripts = join(root, 'tools/engines/kubernetes');
-const obstacle =
+const skipReason =
   whyNoDaemon() ??
   installIfPossible('dnsmasq', 'dnsmasq-base') ??
   installIfPossible('cc', 'gcc') ??
   installIfPossible('CNI', 'containernetworking-plugins', () => existsSync('/usr/lib/cni/ptp'));
-const tools = obstacle === undefined ? await programsOf('kubernetes', [...clients, ...servers]) : { missing: obstacle };
+const tools =
+  skipReason === undefined ? await programsOf('kubernetes', [...clients, ...servers]) : { missing: skipReason };
 const PATH = [dirname(process.execPath), ...('bin' in tools ? [tools.bin] : []), process.env.PATH].join(':');
 
 export const whyNoCluster = 'missing' in tools ? tools.missing : undefined;

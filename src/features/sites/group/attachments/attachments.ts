@@ -154,7 +154,7 @@ export class Attachments {
    */
   async whyNot(item: Attachment, options: CallOptions = {}): Promise<string | undefined> {
     const found = await this.#find(item, options);
-    return found === undefined ? 'It was removed' : await this.#findObstacle(found, options);
+    return found === undefined ? 'It was removed' : await this.#whyNotHosted(found, options);
   }
 
   /**
@@ -178,9 +178,9 @@ export class Attachments {
           `Site ${hostingSite.name} has taken over ${item.kind} ${item.name} meanwhile`,
         );
       const moved = movedTo(record, { from: hostingSite, to: selfOf(group), targetId });
-      const obstacle = (await this.#findObstacle(found, options)) ?? (await this.#tryPlace('prepare', moved, options));
-      if (obstacle !== undefined)
-        throw new CopysetError('precondition_failed', `This site cannot take ${item.kind} ${item.name}. ${obstacle}`);
+      const reason = (await this.#whyNotHosted(found, options)) ?? (await this.#tryPlace('prepare', moved, options));
+      if (reason !== undefined)
+        throw new CopysetError('precondition_failed', `This site cannot take ${item.kind} ${item.name}. ${reason}`);
       const to = { peers: this.#deps.peers, site: hostingSite.name };
       const request = { id: record.id, changedAtMs: record.changedAtMs, targetId };
       const handOver = (call: CallOptions) => askToHandOver(to, request, call);
@@ -213,7 +213,7 @@ export class Attachments {
     return record && { group, record, hostingSite: hostingSiteOf(group, record) };
   }
 
-  async #findObstacle({ group, record, hostingSite }: Found, options: CallOptions): Promise<string | undefined> {
+  async #whyNotHosted({ group, record, hostingSite }: Found, options: CallOptions): Promise<string | undefined> {
     if (hostingSite.id === group.self) return undefined;
     if (selfOf(group).isRemoved === true) return removedError(group).message;
     const { kind, name, buckets } = describe(group, record);
