@@ -3,7 +3,7 @@
  * generated from this table.
  */
 
-import { becauseOf, isSubcode, subcodes } from './obstacles.ts';
+import { becauseOf, isSubcode, subcodes } from './error-subcodes.ts';
 
 /** What the caller should do: correct the request, retry, wait, repair data, or report a bug. */
 export type ErrorKind = 'request' | 'retry' | 'wait' | 'repair' | 'bug';

@@ -4,8 +4,8 @@
  * file paths. Temporary failures get status 500 or 503, because SDKs retry those statuses.
  */
 
+import { isSubcode, subcodes } from '../../base/error-subcodes.ts';
 import { CopysetError, type ErrorCode, type ErrorDetails, type ErrorKind, toCopysetError } from '../../base/errors.ts';
-import { isSubcode, subcodes } from '../../base/obstacles.ts';
 import type { Action, Resource } from '../../contracts/policy/action.ts';
 
 type Entry = { readonly status: number; readonly text: string };

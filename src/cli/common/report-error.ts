@@ -4,8 +4,8 @@
  */
 
 import { getSystemErrorMap } from 'node:util';
+import { isSubcode, subcodes } from '../../base/error-subcodes.ts';
 import { CopysetError, type ErrorCode, type ErrorKind, toCopysetError } from '../../base/errors.ts';
-import { isSubcode, subcodes } from '../../base/obstacles.ts';
 import { cmd } from '../../base/shell.ts';
 import { type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import type { Terminal } from '../../clients/terminal/terminal.ts';

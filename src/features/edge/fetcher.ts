@@ -2,9 +2,9 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
 import type { Clock } from '../../base/clock.ts';
+import { becauseOf } from '../../base/error-subcodes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { moveOut } from '../../base/memory/block-memory.ts';
-import { becauseOf } from '../../base/obstacles.ts';
 import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import type { BucketId } from '../../contracts/storage/ids.ts';

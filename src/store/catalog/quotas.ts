@@ -11,8 +11,8 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, maxNodeSkewMs } from '../../base/clock.ts';
+import { becauseOf } from '../../base/error-subcodes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { becauseOf } from '../../base/obstacles.ts';
 import type { Commit, Expectation, Kv, Put } from '../kv/kv.ts';
 import { changeBucket, findBucket } from './buckets.ts';
 import { counted } from './charges.ts';

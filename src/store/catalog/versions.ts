@@ -7,8 +7,8 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
+import { becauseOf } from '../../base/error-subcodes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { becauseOf } from '../../base/obstacles.ts';
 import type { WriteOrigin } from '../../contracts/s3/notifications.ts';
 import type { VersionLock } from '../../contracts/s3/object-lock.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';

@@ -5,8 +5,8 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { getOrCreate } from '../../base/collections/memoize.ts';
+import { becauseOf } from '../../base/error-subcodes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { becauseOf } from '../../base/obstacles.ts';
 import type { BlockName } from '../../contracts/storage/block-name.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { copysetOf } from '../layout/layout.ts';

@@ -19,7 +19,7 @@ import { prefixBelow, printS3Location, type S3Location } from '../../common/s3-l
 import type { TransferProgress } from '../../common/transfer-progress.ts';
 import { isInCommitFolder, keptCheck } from './commits.ts';
 import { localFiles } from './local-files.ts';
-import { removeEmptyTree } from './obstacles.ts';
+import { removeEmptyTree } from './path-conflicts.ts';
 import type { TransferPlan } from './plan-transfers.ts';
 
 /** The names that exist in the source of a sync, relative to the source's directory or prefix. */

@@ -38,7 +38,7 @@ import {
 import { localFiles } from './local-files.ts';
 import { MovedSources } from './moved-sources.ts';
 import { type FilterUse, type NameFilter, nameFilter } from './name-filter.ts';
-import { filesInTheWay } from './obstacles.ts';
+import { filesInTheWay } from './path-conflicts.ts';
 import { planTransfers, type TransferPlan } from './plan-transfers.ts';
 import { runInOrder } from './run-in-order.ts';
 import { openSource } from './source-file.ts';

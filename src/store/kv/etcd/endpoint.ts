@@ -25,8 +25,8 @@ import {
 import { abortedError, type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { asBuffer } from '../../../base/bytes.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
+import { becauseOf } from '../../../base/error-subcodes.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
-import { becauseOf } from '../../../base/obstacles.ts';
 import { MiB } from '../../../base/units.ts';
 import { hostOf } from '../members.ts';
 import { decodeWatchAnswer, type WatchAnswer } from './answers.ts';

@@ -4,8 +4,8 @@
  */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { becauseOf } from '../../../base/error-subcodes.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
-import { becauseOf } from '../../../base/obstacles.ts';
 import { MiB } from '../../../base/units.ts';
 import type { Commit } from '../kv.ts';
 import { isAcceptedWhenFull } from '../limits.ts';

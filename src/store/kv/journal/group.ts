@@ -6,8 +6,8 @@
 import { assert } from '../../../base/assert.ts';
 import { raceAbort } from '../../../base/async/abort.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
+import { becauseOf } from '../../../base/error-subcodes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { becauseOf } from '../../../base/obstacles.ts';
 import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import type { Revision } from '../kv.ts';
 import type { JournalSet, Point, Term } from './core/history.ts';

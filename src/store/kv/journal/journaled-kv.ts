@@ -13,8 +13,8 @@
 import { assert } from '../../../base/assert.ts';
 import { anySignal, type CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
+import { becauseOf } from '../../../base/error-subcodes.ts';
 import { CopysetError, type ErrorCode, isCopysetError, toCopysetError } from '../../../base/errors.ts';
-import { becauseOf } from '../../../base/obstacles.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { CommitQueue } from '../commit-queue.ts';
 import type {

@@ -5,8 +5,8 @@
 import pg from 'pg';
 import { throwIfAborted } from '../../../base/async/abort.ts';
 import { settlesWithin, systemClock } from '../../../base/clock.ts';
+import { becauseOf } from '../../../base/error-subcodes.ts';
 import { CopysetError, type ErrorCode } from '../../../base/errors.ts';
-import { becauseOf } from '../../../base/obstacles.ts';
 import { isSettled, waitUntilSettled } from './failover-wait.ts';
 import { currentInstance, currentTimeline, type Names, prepareSchema } from './schema.ts';
 

@@ -7,8 +7,8 @@ import { accessSync, closeSync, constants, fsyncSync, openSync, statSync } from 
 import { dirname } from 'node:path';
 import { DatabaseSync, type SQLInputValue } from 'node:sqlite';
 import { compareBytes } from '../../../base/bytes.ts';
+import { becauseOf } from '../../../base/error-subcodes.ts';
 import { CopysetError, type ErrorCode } from '../../../base/errors.ts';
-import { becauseOf } from '../../../base/obstacles.ts';
 import { damage } from '../single-copy.ts';
 import { changeOf, decodeMeta, emptyState, encodeMeta, type Meta, type Row } from './rows.ts';
 

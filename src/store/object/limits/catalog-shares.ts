@@ -5,8 +5,8 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { becauseOf } from '../../../base/error-subcodes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { becauseOf } from '../../../base/obstacles.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { idKey, keyPrefixes, type RecordKind, rangeOf } from '../../catalog/codec/keys.ts';
 import { bucketCodec, tracksUsage } from '../../catalog/records/bucket.ts';
