@@ -7,12 +7,12 @@ import type { Socket } from 'node:net';
 import type { Clock } from '../clock.ts';
 import { CopysetError } from '../errors.ts';
 
-export const maxNewcomers = 512;
+export const maxPendingConnections = 512;
 
 /** The object of a protocol that wraps a socket, and through which the socket must be closed from then on. */
 type Connection = { onClose: (reason: CopysetError) => void; close(reason: CopysetError): void };
 
-export type Newcomer = {
+export type PendingConnection = {
   /** Aborts when the connection is closed before it has been admitted. */
   readonly signal: AbortSignal;
   /** Reports that a connection has taken over the socket. By default, the peer has proved that it has the secret. */
@@ -23,7 +23,7 @@ export type Newcomer = {
 
 type Entry = { readonly address: string; hasSecret: boolean; readonly close: () => void };
 
-export class Newcomers {
+export class PendingConnections {
   readonly #clock: Clock;
   readonly #handshakeMs: number;
   /** In the order of their arrival. */
@@ -34,8 +34,8 @@ export class Newcomers {
     this.#handshakeMs = handshakeMs;
   }
 
-  add(socket: Socket): Newcomer {
-    if (this.#entries.size >= maxNewcomers) this.#leastPromising()?.close();
+  add(socket: Socket): PendingConnection {
+    if (this.#entries.size >= maxPendingConnections) this.#leastPromising()?.close();
     const abort = new AbortController();
     let connection: Connection | undefined;
     const admit = () => {

@@ -170,6 +170,6 @@ function exchangeByPaths(placement: Placement, costOf: CostOf, mayMove: boolean)
 
 /** Reorders the volumes of a partition, so that those that it had before are in their old slots. */
 function inOldSlots(slots: readonly number[], old: readonly number[]): number[] {
-  const newcomers = slots.filter((volume) => !old.includes(volume));
-  return old.map((volume) => (slots.includes(volume) ? volume : (newcomers.shift() as number)));
+  const added = slots.filter((volume) => !old.includes(volume));
+  return old.map((volume) => (slots.includes(volume) ? volume : (added.shift() as number)));
 }

@@ -101,13 +101,13 @@ describe('after a layout change', () => {
     await drain(first());
     const moved: BlockAddress[] = [];
     for (const block of blocks) if (await isMoving(block)) moved.push(block);
-    const newcomers = async (block: BlockAddress) => {
+    const newHolders = async (block: BlockAddress) => {
       const held = await goodCopies(storage, block);
       return (await copysetNow(storage, block)).filter((id) => !held.includes(id));
     };
     const [block] = moved;
     if (block === undefined) throw new Error('no block moves');
-    for (const id of await newcomers(block)) volumeOf(storage, id).setCapacity(0);
+    for (const id of await newHolders(block)) volumeOf(storage, id).setCapacity(0);
     expect((await move()).stuck).toBeGreaterThan(0);
     expect(await isMoving(block)).toBe(true);
     await readEverything();

@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { startTestRpc, type TestRpc, testSecret } from '../../../test/support/rpc.ts';
 import { TcpProxy } from '../../../test/support/tcp-proxy.ts';
 import { testCertificate } from '../../../test/support/test-certificate.ts';
-import { maxNewcomers } from '../../base/net/newcomers.ts';
+import { maxPendingConnections } from '../../base/net/newcomers.ts';
 import { pick, type Random, seededRandom } from '../../base/random.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { maxCallsPerQueue } from './call-budget.ts';
@@ -168,7 +168,7 @@ describe('authentication', () => {
     const before = rpc.connect();
     await ping.call(before, 1);
     const silent: Socket[] = [];
-    for (let at = 0; at < maxNewcomers + 50; at++) {
+    for (let at = 0; at < maxPendingConnections + 50; at++) {
       const socket = dial(rpc).resume();
       if (at % 3 > 0) socket.write(Uint8Array.of(at % 3 === 1 ? 22 : frameKinds.attach));
       await once(socket, 'connect');

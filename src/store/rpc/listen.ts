@@ -14,7 +14,7 @@ import { type Clock, settlesWithin, systemClock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { BlockMemory } from '../../base/memory/block-memory.ts';
 import { Handshakes, listenBacklog } from '../../base/net/handshakes.ts';
-import { type Newcomer, Newcomers } from '../../base/net/newcomers.ts';
+import { type PendingConnection, PendingConnections } from '../../base/net/newcomers.ts';
 import { type Log, silentLog } from '../../base/observe/log.ts';
 import { MiB } from '../../base/units.ts';
 import { BlockThreads } from './blocks/block-threads.ts';
@@ -126,13 +126,13 @@ class SocketPort implements RpcPort {
   readonly services = new Map<string, Served>();
   readonly tickets: Tickets = new Map();
   readonly #server: Server;
-  readonly #newcomers: Newcomers;
+  readonly #pendingConnections: PendingConnections;
   readonly #handshakes = new Handshakes();
   readonly #startTls = tlsServer((identity) => this.services.get(identity));
 
   constructor(server: Server, { clock = systemClock, silenceMs = defaultSilenceMs, log = silentLog }: PortOptions) {
     this.#server = server;
-    this.#newcomers = new Newcomers(clock, handshakeTimeoutMs({ clock, silenceMs }));
+    this.#pendingConnections = new PendingConnections(clock, handshakeTimeoutMs({ clock, silenceMs }));
     server.on('connection', (socket) => this.#accept(socket));
     server.once('listening', () => server.on('error', (error) => log.warn('cannot accept a node', { error })));
   }
@@ -147,31 +147,31 @@ class SocketPort implements RpcPort {
 
   close(): void {
     this.#server.close();
-    this.#newcomers.closeAll();
+    this.#pendingConnections.closeAll();
   }
 
   #accept(socket: Socket): void {
     // Errors need no handling here, because a `close` event follows each one.
     socket.on('error', () => undefined);
     if (this.services.size === 0) return void socket.destroy();
-    const newcomer = this.#newcomers.add(socket);
+    const pending = this.#pendingConnections.add(socket);
     this.#handshakes.begin(socket);
     socket.once('data', (first: Buffer) => {
-      if (first[0] !== tlsHandshakeByte) return this.#readTicket(socket, newcomer, first);
+      if (first[0] !== tlsHandshakeByte) return this.#readTicket(socket, pending, first);
       socket.pause().unshift(first);
       this.#startTls(socket, (secure, service) => {
         this.#handshakes.end(socket);
-        this.#greet(new FramedSocket(secure), newcomer, service);
+        this.#greet(new FramedSocket(secure), pending, service);
       });
       this.#handshakes.noteWork(socket);
     });
   }
 
   /** The caller sends nothing after its `attach` frame, so the socket has no unread bytes when it changes threads. */
-  #readTicket(socket: Socket, newcomer: Newcomer, bytes: Buffer): void {
+  #readTicket(socket: Socket, pending: PendingConnection, bytes: Buffer): void {
     const isAttach = bytes[0] === frameKinds.attach;
     if (isAttach && bytes.byteLength < fixedBytes + ticketBytes) {
-      socket.once('data', (more: Buffer) => this.#readTicket(socket, newcomer, Buffer.concat([bytes, more])));
+      socket.once('data', (more: Buffer) => this.#readTicket(socket, pending, Buffer.concat([bytes, more])));
       return;
     }
     const ticket = hex(bytes.subarray(fixedBytes));
@@ -179,19 +179,19 @@ class SocketPort implements RpcPort {
     if (attach === undefined) return void socket.destroy();
     this.tickets.delete(ticket);
     this.#handshakes.end(socket);
-    newcomer.admit();
+    pending.admit();
     attach(socket);
   }
 
   /** Waits for the first frame of a peer that has proved that it has the secret. */
-  #greet(connection: FramedSocket, newcomer: Newcomer, service: Served): void {
-    newcomer.becomes(connection);
+  #greet(connection: FramedSocket, pending: PendingConnection, service: Served): void {
+    pending.becomes(connection);
     connection.onFrame = (head) => {
       connection.onFrame = () => {
         throw violation('a frame arrived before the welcome');
       };
       if (head.kind !== frameKinds.hello) throw violation(`a frame of kind ${head.kind} instead of a hello`);
-      const greeting = { connection, newcomer, service };
+      const greeting = { connection, pending, service };
       return jsonSink(head, (hello) => void service.listener.welcome(greeting, parseHello(hello)));
     };
   }
@@ -250,9 +250,9 @@ class SocketListener implements RpcListener {
     for (const session of this.#sessions.keys()) session.close(new CopysetError('closed', 'the node has stopped'));
   }
 
-  async welcome({ connection, newcomer, service }: Greeting, hello: Hello): Promise<void> {
+  async welcome({ connection, pending, service }: Greeting, hello: Hello): Promise<void> {
     const { callee, versions = protocolVersions } = this.#options;
-    const { signal } = newcomer;
+    const { signal } = pending;
     try {
       const version = commonVersion(hello.versions, versions);
       if (hello.callee !== callee) throw new CopysetError('not_found', 'another process has taken that address');
@@ -262,7 +262,7 @@ class SocketListener implements RpcListener {
       if (this.#sessions.size >= maxSessions) throw new CopysetError('busy', 'it has too many connections');
       if (this.#closing !== undefined) throw new CopysetError('closed', 'it is stopping');
       signal.throwIfAborted();
-      newcomer.admit();
+      pending.admit();
       this.#startSession(connection, service, hello);
       const welcome: Welcome = { version };
       connection.send({ kind: frameKinds.welcome, body: [encodeJson(welcome)] });
@@ -288,4 +288,8 @@ class SocketListener implements RpcListener {
   }
 }
 
-type Greeting = { readonly connection: FramedSocket; readonly newcomer: Newcomer; readonly service: RpcService };
+type Greeting = {
+  readonly connection: FramedSocket;
+  readonly pending: PendingConnection;
+  readonly service: RpcService;
+};

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { expect, test } from 'vitest';
-import { maxNewcomers } from '../../../base/net/newcomers.ts';
+import { maxPendingConnections } from '../../../base/net/newcomers.ts';
 import type { SiteFile } from '../../startup/site/site-file.ts';
 import { openRelay } from './relay.ts';
 
@@ -21,7 +21,7 @@ test('another user of the machine can neither occupy the relay nor use it', asyn
     socket.destroy();
     return response.statusCode;
   };
-  for (let count = 0; count < maxNewcomers; count++) {
+  for (let count = 0; count < maxPendingConnections; count++) {
     const idle = stack.adopt(connect(Number(port), hostname), (socket) => socket.destroy());
     await once(idle, 'connect');
   }

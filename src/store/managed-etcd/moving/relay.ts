@@ -10,7 +10,7 @@ import { type AddressInfo, connect } from 'node:net';
 import { type Duplex, pipeline } from 'node:stream';
 import { systemClock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
-import { type Newcomer, Newcomers } from '../../../base/net/newcomers.ts';
+import { type PendingConnection, PendingConnections } from '../../../base/net/newcomers.ts';
 import { isLoopback } from '../../../contracts/admin/wire.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';
 import { isWildcard } from '../../cluster/node-address.ts';
@@ -45,9 +45,9 @@ export async function openRelay(stack: DisposableStack, node: MovedNode): Promis
   const server = createServer((_, response) => response.destroy());
   const login = `etcd:${randomUUID()}`;
   const expected = hash('sha256', `Basic ${btoa(login)}`);
-  const newcomers = new Newcomers(systemClock, handshakeMs);
-  const waiting = new WeakMap<Duplex, Newcomer>();
-  server.on('connection', (socket) => waiting.set(socket, newcomers.add(socket)));
+  const pendingConnections = new PendingConnections(systemClock, handshakeMs);
+  const waiting = new WeakMap<Duplex, PendingConnection>();
+  server.on('connection', (socket) => waiting.set(socket, pendingConnections.add(socket)));
   server.on('connect', ({ url = '', headers }, caller) => {
     if (hash('sha256', headers['proxy-authorization'] ?? '') !== expected) return void caller.destroy();
     waiting.get(caller)?.admit();
@@ -68,7 +68,7 @@ export async function openRelay(stack: DisposableStack, node: MovedNode): Promis
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   stack.defer(() => void server.close());
-  stack.defer(() => newcomers.closeAll());
+  stack.defer(() => pendingConnections.closeAll());
   const { port } = server.address() as AddressInfo;
   return { url: `http://${login}@127.0.0.1:${port}`, alsoAt: await formerLoopbacks(node) };
 }

@@ -6,7 +6,7 @@ import type { Fault, Faults } from './fault.ts';
 
 export const layoutFaults: Faults = {
   'new node': async ({ site }) => {
-    if (site.machines.length === site.plan.disks.length) await site.addMachine(site.plan.newcomer);
+    if (site.machines.length === site.plan.disks.length) await site.addMachine(site.plan.joiningDisks);
   },
   'drain or its reversal': async ({ world, operator, machine }) => {
     await operator.changeLayout();

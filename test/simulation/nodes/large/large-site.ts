@@ -49,7 +49,7 @@ export class LargeSite extends SimulatedSite {
   constructor({ nodes, seed = 1, trace, ...settings }: LargeSiteOptions) {
     const disks = Array.from({ length: nodes }, () => disksPerNode);
     const production = { ...productionDefaults, ...settings };
-    super(new World(seed, trace), { disks, engines: [], newcomer: 0, production });
+    super(new World(seed, trace), { disks, engines: [], joiningDisks: 0, production });
   }
 
   /** The nodes that have started, and have not crashed since. */

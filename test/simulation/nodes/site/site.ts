@@ -19,7 +19,7 @@ export type SitePlan = {
   /** The number of volumes in each storage engine. */
   readonly engines: readonly number[];
   /** The number of disks of a node that may join later. */
-  readonly newcomer: number;
+  readonly joiningDisks: number;
   /** The erasure code of the buckets that otherwise have two copies. */
   readonly code?: string;
   /** Without this, the nodes run only the jobs that move data, and far more often than a real node does. */
@@ -28,23 +28,23 @@ export type SitePlan = {
 
 /** Every plan can keep three copies on at least two hosts, even if any one volume is drained. */
 const plans: readonly SitePlan[] = [
-  { disks: [2, 1, 1], engines: [], newcomer: 1 },
-  { disks: [1, 1, 1, 1], engines: [], newcomer: 1 },
+  { disks: [2, 1, 1], engines: [], joiningDisks: 1 },
+  { disks: [1, 1, 1, 1], engines: [], joiningDisks: 1 },
   // Two of the three copies are on one node, so a quorum of disks is not a quorum of nodes.
-  { disks: [2, 2, 0], engines: [], newcomer: 1 },
-  { disks: [0, 0, 0], engines: [2, 1, 1], newcomer: 0 },
-  { disks: [0, 0, 0, 0], engines: [1, 1, 1, 1], newcomer: 0 },
-  { disks: [1, 1, 0], engines: [1, 1], newcomer: 1 },
+  { disks: [2, 2, 0], engines: [], joiningDisks: 1 },
+  { disks: [0, 0, 0], engines: [2, 1, 1], joiningDisks: 0 },
+  { disks: [0, 0, 0, 0], engines: [1, 1, 1, 1], joiningDisks: 0 },
+  { disks: [1, 1, 0], engines: [1, 1], joiningDisks: 1 },
 ];
 
 const codedPlans: readonly SitePlan[] = [
   // While a node is down, blocks are written with only one spare fragment.
-  { disks: [3, 2, 2], engines: [], newcomer: 1, code: '3+3' },
+  { disks: [3, 2, 2], engines: [], joiningDisks: 1, code: '3+3' },
   // A drain or a lost node leaves a hole.
-  { disks: [1, 1, 1, 1], engines: [], newcomer: 1, code: '2+2' },
-  { disks: [2, 1, 1, 1, 1], engines: [], newcomer: 1, code: '2+2' },
-  { disks: [3, 3, 3], engines: [], newcomer: 2, code: '5+4' },
-  { disks: [1, 1, 1, 1, 1, 1, 1], engines: [], newcomer: 1, code: '4+2' },
+  { disks: [1, 1, 1, 1], engines: [], joiningDisks: 1, code: '2+2' },
+  { disks: [2, 1, 1, 1, 1], engines: [], joiningDisks: 1, code: '2+2' },
+  { disks: [3, 3, 3], engines: [], joiningDisks: 2, code: '5+4' },
+  { disks: [1, 1, 1, 1, 1, 1, 1], engines: [], joiningDisks: 1, code: '4+2' },
 ];
 
 export function planOf(seed: number): SitePlan {

@@ -9,7 +9,7 @@ import { equalBytes, totalBytes, utf8 } from '../../../../base/bytes.ts';
 import type { Clock } from '../../../../base/clock.ts';
 import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { CopysetError, toCopysetError } from '../../../../base/errors.ts';
-import type { Newcomer } from '../../../../base/net/newcomers.ts';
+import type { PendingConnection } from '../../../../base/net/newcomers.ts';
 import type { Log } from '../../../../base/observe/log.ts';
 import { runForTeam } from '../../../../base/teams/current-team.ts';
 import { MiB } from '../../../../base/units.ts';
@@ -125,8 +125,8 @@ export class BlockCallers {
     };
   }
 
-  /** The socket keeps the limits of a newcomer until a data thread reports that the caller has the key. */
-  attach(socket: Socket, identity: string | undefined, newcomer: Newcomer): void {
+  /** The socket keeps the limits of a pending connection until a data thread reports that the caller has the key. */
+  attach(socket: Socket, identity: string | undefined, pending: PendingConnection): void {
     const { clock, findCaller } = this.#options;
     const caller = identity === undefined ? undefined : findCaller(identity);
     // The caller waits for TLS, and understands anything else as a refusal.
@@ -136,7 +136,7 @@ export class BlockCallers {
     const source = socket.remoteAddress ?? 'unknown';
     let line: Line | undefined;
     const onOpen = () => {
-      newcomer.admit();
+      pending.admit();
       line = this.#add({ connection, proof, source }, caller);
     };
     const connection: BlockConnection = new BlockConnection({
@@ -149,11 +149,11 @@ export class BlockCallers {
       },
       onClose: (reason) => (line === undefined ? unproven.onClose(reason) : this.#remove(line)),
     });
-    const unproven: Parameters<Newcomer['becomes']>[0] = {
+    const unproven: Parameters<PendingConnection['becomes']>[0] = {
       onClose: () => undefined,
       close: (why) => connection.close(why),
     };
-    newcomer.becomes(unproven, { hasSecret: false });
+    pending.becomes(unproven, { hasSecret: false });
     connection.open({ socket }, blockSecretOf(proof));
   }
 

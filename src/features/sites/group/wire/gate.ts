@@ -1,9 +1,12 @@
-/** Turns accepted sockets into authenticated ones. `Newcomers` limits the number and the duration of handshakes. */
+/**
+ * Turns accepted sockets into authenticated ones. `PendingConnections` limits the number and the duration of
+ * handshakes.
+ */
 import type { Socket } from 'node:net';
 import { TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { type Clock, settlesWithin } from '../../../../base/clock.ts';
 import { Handshakes } from '../../../../base/net/handshakes.ts';
-import { type Newcomer, Newcomers } from '../../../../base/net/newcomers.ts';
+import { type PendingConnection, PendingConnections } from '../../../../base/net/newcomers.ts';
 import { closeOnError } from '../../../../base/net/tls-errors.ts';
 import type { Log } from '../../../../base/observe/log.ts';
 import { fixedBytes, frameKinds } from '../../../../store/rpc/frames.ts';
@@ -27,14 +30,14 @@ type GateOptions = {
   readonly refreshKeys: () => Promise<void>;
   readonly onSecure: (socket: TLSSocket, proof: Proof) => void;
   /** Takes a block connection, whose caller has not proven its identity yet. It is undefined for another version. */
-  readonly onAttach: (socket: Socket, identity: string | undefined, newcomer: Newcomer) => void;
+  readonly onAttach: (socket: Socket, identity: string | undefined, pending: PendingConnection) => void;
 };
 
 export class Gate {
   readonly #options: GateOptions;
   readonly #secureContext = newSecureContext();
   readonly #handshakes = new Handshakes();
-  readonly #newcomers: Newcomers;
+  readonly #pendingConnections: PendingConnections;
   /** Resolves when the next refresh may start. */
   #pause: Promise<unknown> = Promise.resolve();
   /** The refresh that has not started yet. All connections that arrive before it starts wait for it. */
@@ -42,13 +45,13 @@ export class Gate {
 
   constructor(options: GateOptions) {
     this.#options = options;
-    this.#newcomers = new Newcomers(options.clock, options.handshakeMs);
+    this.#pendingConnections = new PendingConnections(options.clock, options.handshakeMs);
   }
 
   /** The socket must be paused. Never rejects. */
   async admit(socket: Socket): Promise<void> {
     const { clock, handshakeMs } = this.#options;
-    const newcomer = this.#newcomers.add(socket);
+    const pending = this.#pendingConnections.add(socket);
     // Errors need no handling, because a `close` event follows each one.
     socket.on('error', () => undefined);
     // The keys that are already known must keep working while the catalog does not answer.
@@ -58,29 +61,29 @@ export class Gate {
     socket.read(0);
     this.#handshakes.begin(socket);
     socket.once('data', (first: Buffer) => {
-      if (first[0] === frameKinds.attach) return this.#readAttach(socket, newcomer, first);
+      if (first[0] === frameKinds.attach) return this.#readAttach(socket, pending, first);
       socket.pause().unshift(first);
-      this.#startTls(socket, newcomer);
+      this.#startTls(socket, pending);
     });
     socket.resume();
   }
 
   close(): void {
-    this.#newcomers.closeAll();
+    this.#pendingConnections.closeAll();
   }
 
   /** The caller sends nothing after its first frame, so the socket has no unread bytes when it changes threads. */
-  #readAttach(socket: Socket, newcomer: Newcomer, bytes: Buffer): void {
+  #readAttach(socket: Socket, pending: PendingConnection, bytes: Buffer): void {
     if (bytes.byteLength < fixedBytes + (bytes[1] ?? 0)) {
-      socket.once('data', (more: Buffer) => this.#readAttach(socket, newcomer, Buffer.concat([bytes, more])));
+      socket.once('data', (more: Buffer) => this.#readAttach(socket, pending, Buffer.concat([bytes, more])));
       return;
     }
     this.#handshakes.end(socket);
-    this.#options.onAttach(socket, identityInTicket(bytes.subarray(fixedBytes), this.#options.findKey), newcomer);
+    this.#options.onAttach(socket, identityInTicket(bytes.subarray(fixedBytes), this.#options.findKey), pending);
   }
 
   /** The listener has no certificate, so the handshake succeeds only with a known key. */
-  #startTls(socket: Socket, newcomer: Newcomer): void {
+  #startTls(socket: Socket, pending: PendingConnection): void {
     let proof: Proof | undefined;
     const pskCallback = (_: unknown, identity: string) => {
       const key = this.#options.findKey(identity);
@@ -95,7 +98,7 @@ export class Gate {
     secure.once('secure', () => {
       this.#handshakes.end(socket);
       if (proof === undefined || !secure.isSessionReused()) return void secure.destroy();
-      newcomer.admit();
+      pending.admit();
       this.#options.onSecure(secure, proof);
     });
   }

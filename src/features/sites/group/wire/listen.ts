@@ -52,7 +52,7 @@ export async function listenForPeers(options: PeerListenerOptions): Promise<Peer
     findKey: (identity) => findCaller(identity)?.key,
     refreshKeys: refreshCallers,
     onSecure: (socket, proof) => connections.add(socket, proof),
-    onAttach: (socket, identity, newcomer) => blockCallers.attach(socket, identity, newcomer),
+    onAttach: (socket, identity, pending) => blockCallers.attach(socket, identity, pending),
   });
   const tcp = { noDelay: true, pauseOnConnect: true, keepAlive: true, keepAliveInitialDelay: stallMs };
   // A caller whose new connection is closed tries the next node, so its call does not fail.

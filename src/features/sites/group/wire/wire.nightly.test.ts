@@ -5,7 +5,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { hurriedClock } from '../../../../../test/support/hurried-clock.ts';
 import { concatBytes, utf8 } from '../../../../base/bytes.ts';
 import { CopysetError } from '../../../../base/errors.ts';
-import { maxNewcomers } from '../../../../base/net/newcomers.ts';
+import { maxPendingConnections } from '../../../../base/net/newcomers.ts';
 import { silentLog as log } from '../../../../base/observe/log.ts';
 import { MiB } from '../../../../base/units.ts';
 import { maxMessageBytes, type PeerMethod } from '../../peers.ts';
@@ -281,10 +281,10 @@ describe('hostile callers', () => {
     const guest = await rawTls(port, 'guest');
     await Promise.all(Array.from({ length: maxConnections.guest }, () => rawTls(port, 'guest')));
     await guest.closed;
-    const strangers = Array.from({ length: maxNewcomers + 1 }, () => watch(connect(port, '127.0.0.1')));
+    const strangers = Array.from({ length: maxPendingConnections + 1 }, () => watch(connect(port, '127.0.0.1')));
     await Promise.any(strangers.map(({ closed }) => closed));
     await call('echo');
-    expect(seen.refreshes).toBeLessThan(maxNewcomers / 4);
+    expect(seen.refreshes).toBeLessThan(maxPendingConnections / 4);
   });
 });
 

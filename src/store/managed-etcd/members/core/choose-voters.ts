@@ -28,7 +28,7 @@ export function readyNodes(facts: Facts): NodeFacts[] {
 }
 
 /** Returns the nodes on which another voter would be useful now, the best one first. */
-export function newcomers(facts: Facts): NodeFacts[] {
+export function usefulCandidates(facts: Facts): NodeFacts[] {
   const [voters, wanted] = [votersOf(facts), wantedVoters(facts.nodes)];
   const staying = nodesOf(voters.filter((voter) => !isLeaving(voter)));
   const ready = readyNodes(facts).toSorted(

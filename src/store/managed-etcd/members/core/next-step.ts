@@ -9,7 +9,7 @@
  * 6. A surplus voter is removed.
  * 7. A file with many free pages is defragmented.
  */
-import { isLeaving, newcomers, readyNodes, surplusVoter, wantedVoters } from './choose-voters.ts';
+import { isLeaving, readyNodes, surplusVoter, usefulCandidates, wantedVoters } from './choose-voters.ts';
 import {
   canSpareVoter,
   type Facts,
@@ -38,7 +38,7 @@ export function nextStep(facts: Facts): Step | undefined {
   const voters = votersOf(facts);
   if (!voters.every((voter) => isWorking(voter, facts))) return firstSafeRemoval(deadVoters(facts), facts);
   if (voters.some(hasMoved)) return undefined;
-  const [node] = newcomers(facts);
+  const [node] = usefulCandidates(facts);
   if (node !== undefined) return { kind: 'add', node };
   const surplus = surplusVoter(facts);
   if (surplus !== undefined && canSpareVoter(facts, surplus)) return { kind: 'remove', member: surplus };
@@ -52,7 +52,7 @@ export function hasFailed({ isLearner, state, stalledMs }: MemberFacts, facts: F
 }
 
 function stepForLearner(member: MemberFacts, facts: Facts): Step | undefined {
-  const isWanted = member.node !== undefined && newcomers(facts).includes(member.node) && !hasMoved(member);
+  const isWanted = member.node !== undefined && usefulCandidates(facts).includes(member.node) && !hasMoved(member);
   // The learner may have copied a damaged voter, and the two could then outvote an intact one.
   const mayBeDamaged = facts.members.some(({ isDamaged }) => isDamaged);
   if (!isWanted || mayBeDamaged || hasFailed(member, facts)) return { kind: 'remove', member };
