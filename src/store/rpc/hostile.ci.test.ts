@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { startTestRpc, type TestRpc, testSecret } from '../../../test/support/rpc.ts';
 import { TcpProxy } from '../../../test/support/tcp-proxy.ts';
 import { testCertificate } from '../../../test/support/test-certificate.ts';
-import { maxPendingConnections } from '../../base/net/newcomers.ts';
+import { maxPendingConnections } from '../../base/net/pending-connections.ts';
 import { pick, type Random, seededRandom } from '../../base/random.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { maxCallsPerQueue } from './call-budget.ts';

@@ -14,7 +14,7 @@ import { type Clock, settlesWithin, systemClock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { BlockMemory } from '../../base/memory/block-memory.ts';
 import { Handshakes, listenBacklog } from '../../base/net/handshakes.ts';
-import { type PendingConnection, PendingConnections } from '../../base/net/newcomers.ts';
+import { type PendingConnection, PendingConnections } from '../../base/net/pending-connections.ts';
 import { type Log, silentLog } from '../../base/observe/log.ts';
 import { MiB } from '../../base/units.ts';
 import { BlockThreads } from './blocks/block-threads.ts';

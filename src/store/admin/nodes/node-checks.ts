@@ -12,6 +12,7 @@ import { disksByNode } from '../../cluster/lost-nodes.ts';
 import { type ClassLayout, mostCopies } from '../../layout/layout.ts';
 import { findLostObjects } from '../../maintenance/loss-search.ts';
 import { classesInUse, planRemoval, type RemovalPlan } from '../../maintenance/removal-plan.ts';
+import { whyCodesDoNotFit } from '../../replica/core/code-fit.ts';
 import { type Holdings, haveLastCopies, inClasses, weakenedClasses } from '../../replica/core/may-fail.ts';
 import { readHoldings } from '../../replica/holdings.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
@@ -21,7 +22,6 @@ import { locateMembers } from '../status/catalog-machines.ts';
 import { whyCatalogStops } from '../status/catalog-survival.ts';
 import { gatherReports, silentNodes, withOwnReport } from '../status/node-reports.ts';
 import { refuseWeakening } from '../status/survival.ts';
-import { whyCodesDoNotFit } from '../../store/replica/core/code-fit.ts';
 
 export type NodeChange = {
   /** `drain`, `replace` or `forget`. */

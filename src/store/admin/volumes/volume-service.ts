@@ -10,7 +10,14 @@ import { cmd } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
 import type { JobKind } from '../../../contracts/admin/contract.ts';
 import { isTrial } from '../../../contracts/admin/shared-disks.ts';
-import type { AddedVolume, Forcing, NewVolume, VolumeService, VolumeSettings, VolumeStatus } from '../../../contracts/admin/volume-service.ts';
+import type {
+  AddedVolume,
+  Forcing,
+  NewVolume,
+  VolumeService,
+  VolumeSettings,
+  VolumeStatus,
+} from '../../../contracts/admin/volume-service.ts';
 import { isCodedClass } from '../../../contracts/storage/erasure-code.ts';
 import { parseId, type VolumeId } from '../../../contracts/storage/ids.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
@@ -21,8 +28,16 @@ import type { ClassLayout } from '../../layout/layout.ts';
 import { cannotReplace } from '../../maintenance/adopt.ts';
 import { classesInUse } from '../../maintenance/removal-plan.ts';
 import { stateOnReturn } from '../../maintenance/volume-monitor.ts';
-import { changeVolumes, type NewMember, previewLayouts, registerVolume, setVolumeState, type VolumeChange } from '../../replica/change-volumes.ts';
+import {
+  changeVolumes,
+  type NewMember,
+  previewLayouts,
+  registerVolume,
+  setVolumeState,
+  type VolumeChange,
+} from '../../replica/change-volumes.ts';
 import type { Shrinking } from '../../replica/core/code-fit.ts';
+import { whyCodesDoNotFit } from '../../replica/core/code-fit.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
 import type { Storage } from '../../startup/storage.ts';
 import { sharesDiskWith } from '../../startup/volumes/volumes.ts';
@@ -34,7 +49,6 @@ import { countDomains, movedWithout, refuseEndOfTrial, withDomains } from './tri
 import { volumeStatus, volumeStatuses } from './volume-status.ts';
 import { reweight } from './volume-weights.ts';
 import { waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
-import { whyCodesDoNotFit } from '../../store/replica/core/code-fit.ts';
 
 export const operatorReason = 'asked for by an operator';
 const maxAdditions = 256;

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { expect, test } from 'vitest';
-import { maxPendingConnections } from '../../../base/net/newcomers.ts';
+import { maxPendingConnections } from '../../../base/net/pending-connections.ts';
 import type { SiteFile } from '../../startup/site/site-file.ts';
 import { openRelay } from './relay.ts';
 

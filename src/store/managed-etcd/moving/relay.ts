@@ -10,7 +10,7 @@ import { type AddressInfo, connect } from 'node:net';
 import { type Duplex, pipeline } from 'node:stream';
 import { systemClock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
-import { type PendingConnection, PendingConnections } from '../../../base/net/newcomers.ts';
+import { type PendingConnection, PendingConnections } from '../../../base/net/pending-connections.ts';
 import { isLoopback } from '../../../contracts/admin/wire.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';
 import { isWildcard } from '../../cluster/node-address.ts';

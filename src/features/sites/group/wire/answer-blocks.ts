@@ -9,7 +9,7 @@ import { equalBytes, totalBytes, utf8 } from '../../../../base/bytes.ts';
 import type { Clock } from '../../../../base/clock.ts';
 import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { CopysetError, toCopysetError } from '../../../../base/errors.ts';
-import type { PendingConnection } from '../../../../base/net/newcomers.ts';
+import type { PendingConnection } from '../../../../base/net/pending-connections.ts';
 import type { Log } from '../../../../base/observe/log.ts';
 import { runForTeam } from '../../../../base/teams/current-team.ts';
 import { MiB } from '../../../../base/units.ts';

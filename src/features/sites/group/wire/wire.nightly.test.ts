@@ -5,7 +5,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { hurriedClock } from '../../../../../test/support/hurried-clock.ts';
 import { concatBytes, utf8 } from '../../../../base/bytes.ts';
 import { CopysetError } from '../../../../base/errors.ts';
-import { maxPendingConnections } from '../../../../base/net/newcomers.ts';
+import { maxPendingConnections } from '../../../../base/net/pending-connections.ts';
 import { silentLog as log } from '../../../../base/observe/log.ts';
 import { MiB } from '../../../../base/units.ts';
 import { maxMessageBytes, type PeerMethod } from '../../peers.ts';
