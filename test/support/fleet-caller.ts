@@ -2,11 +2,11 @@
 import { systemClock as clock } from '../../src/base/clock.ts';
 import { silentLog as log } from '../../src/base/observe/log.ts';
 import { GiB } from '../../src/base/units.ts';
+import type { MemberInfo } from '../../src/features/edge/site/member-records.ts';
 import { type SyncRequest, syncEdge } from '../../src/features/edge/site/messages.ts';
 import { parseToken } from '../../src/features/edge/site/token.ts';
 import { Upstream, upstreamName } from '../../src/features/edge/upstream.ts';
 import { ask } from '../../src/features/sites/peers.ts';
-import type { MemberInfo } from '../../src/store/catalog/records/edge-member.ts';
 import type { TestSite } from './joined-sites.ts';
 
 const usage = { budgetBytes: 100 * GiB, usedBytes: 4 * GiB, pinnedBytes: GiB, missingBytes: 0, atMs: 0 };

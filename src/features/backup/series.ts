@@ -11,6 +11,10 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import { dayMs } from '../../base/units.ts';
 import { rangeOf } from '../../store/catalog/codec/keys.ts';
+import { commitEach, readRecord, scanPages, scanRecords } from '../../store/catalog/stored.ts';
+import type { Kv } from '../../store/kv/kv.ts';
+import { idOfDocument } from './repository/documents.ts';
+import type { Listing, Repository } from './repository.ts';
 import {
   isNoteKey,
   noteCodec,
@@ -19,11 +23,7 @@ import {
   type RepositoryRecord,
   repositoryCodec,
   repositoryKey,
-} from '../../store/catalog/records/repository.ts';
-import { commitEach, readRecord, scanPages, scanRecords } from '../../store/catalog/stored.ts';
-import type { Kv } from '../../store/kv/kv.ts';
-import { idOfDocument } from './repository/documents.ts';
-import type { Listing, Repository } from './repository.ts';
+} from './repository-record.ts';
 import type { Snapshot } from './snapshot.ts';
 
 /** The snapshots of a repository, as one store sees them. */

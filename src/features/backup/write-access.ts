@@ -8,18 +8,13 @@ import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId } from '../../contracts/storage/ids.ts';
 import { maxNodes } from '../../store/catalog/nodes.ts';
-import {
-  noteOf,
-  type RepositoryRecord,
-  repositoryCodec,
-  repositoryKey,
-} from '../../store/catalog/records/repository.ts';
 import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
 import type { Put } from '../../store/kv/kv.ts';
 import { untilAnswered } from '../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { findOrBeginRepository, hasId, requireOutsideStore, requireRepository, requireSnapshots } from './identity.ts';
 import type { Repository } from './repository.ts';
+import { noteOf, type RepositoryRecord, repositoryCodec, repositoryKey } from './repository-record.ts';
 import {
   forgetSnapshots,
   noteKept,

@@ -8,7 +8,7 @@ import {
   type CatalogCopyRecord,
   catalogCopyCodec,
   catalogCopyKey,
-} from '../../../src/store/catalog/records/catalog-copy.ts';
+} from '../../../src/features/backup/catalog-copy/copy-record.ts';
 import { Backups, secret } from './in-memory.ts';
 
 async function copiesWith(record: CatalogCopyRecord, clock = systemClock): Promise<CatalogCopies> {

@@ -11,7 +11,7 @@ import { silentLog as log } from '../../../src/base/observe/log.ts';
 import { CatalogCopies } from '../../../src/features/backup/catalog-copy/copies.ts';
 import { prepareCopy } from '../../../src/features/backup/catalog-copy/location.ts';
 import { createSnapshot, renewBase } from '../../../src/features/backup/create-snapshot.ts';
-import { repositoryKey } from '../../../src/store/catalog/records/repository.ts';
+import { repositoryKey } from '../../../src/features/backup/repository-record.ts';
 import { withCommit } from '../../../src/store/kv/kv.ts';
 import { Backups, secret } from './in-memory.ts';
 

@@ -4,10 +4,10 @@ import { present } from '../../../src/base/assert.ts';
 import { concatBytes, utf8 } from '../../../src/base/bytes.ts';
 import { PackBuilder } from '../../../src/features/backup/repository/pack.ts';
 import { Keys } from '../../../src/features/backup/repository/seal.ts';
+import { isNoteKey, repositoryCodec } from '../../../src/features/backup/repository-record.ts';
 import { snapshotCodec } from '../../../src/features/backup/snapshot.ts';
 import type { Source } from '../../../src/features/backup/write-access.ts';
 import { rangeOf } from '../../../src/store/catalog/codec/keys.ts';
-import { isNoteKey, repositoryCodec } from '../../../src/store/catalog/records/repository.ts';
 import { type Backups, secret } from './in-memory.ts';
 
 const keys = new Keys(secret);

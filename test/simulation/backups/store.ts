@@ -3,7 +3,7 @@ import { present } from '../../../src/base/assert.ts';
 import { concatBytes, hex } from '../../../src/base/bytes.ts';
 import { sha256 } from '../../../src/base/hash/hash.ts';
 import { pick, type Random } from '../../../src/base/random.ts';
-import { repositoryCodec, repositoryKey } from '../../../src/store/catalog/records/repository.ts';
+import { repositoryCodec, repositoryKey } from '../../../src/features/backup/repository-record.ts';
 import { readRecord } from '../../../src/store/catalog/stored.ts';
 import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';

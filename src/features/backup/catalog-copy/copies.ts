@@ -23,11 +23,6 @@ import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import { readDataKey, rootKeyIdOf } from '../../../store/access/data-key.ts';
 import { readNewestMark } from '../../../store/catalog/history.ts';
-import {
-  type CatalogCopyRecord,
-  catalogCopyCodec,
-  catalogCopyKey,
-} from '../../../store/catalog/records/catalog-copy.ts';
 import type { VolumeEntry } from '../../../store/catalog/records/volume-entry.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { openOsDisk } from '../../../store/disk/os/os-disk.ts';
@@ -39,6 +34,7 @@ import { openRepositoryFiles } from '../drivers/open-files.ts';
 import type { Repository } from '../repository.ts';
 import { noteDamage } from '../verify.ts';
 import type { Source } from '../write-access.ts';
+import { type CatalogCopyRecord, catalogCopyCodec, catalogCopyKey } from './copy-record.ts';
 import { cursorPrefixOf, removeFormerCursors } from './cursors.ts';
 import { findDamagedFiles } from './find-damage.ts';
 import type { LogKeeper } from './keep-log.ts';

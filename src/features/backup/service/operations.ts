@@ -6,7 +6,6 @@ import { describeKeys, type SnapshotChoice } from '../../../contracts/admin/back
 import { readStore } from '../../../store/catalog/format-level.ts';
 import { JobPosition } from '../../../store/catalog/job-positions.ts';
 import { readHighestToken } from '../../../store/catalog/lock-tokens.ts';
-import type { BackupRun, RunKind } from '../../../store/catalog/records/backup-run.ts';
 import { createSnapshot } from '../create-snapshot.ts';
 import { NeededKeys } from '../needed-keys.ts';
 import { prune } from '../prune.ts';
@@ -19,6 +18,7 @@ import { checkRepository } from './check-repository.ts';
 import { type BackupDependencies, retentionOf } from './parts.ts';
 import type { Location } from './repositories.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
+import type { BackupRun, RunKind } from './run-records.ts';
 import { changeRun, describePartial, readRun } from './runs.ts';
 import { type Checked, checkSnapshot, chooseSnapshot, examplesOf, failIfUnrestorable, statusOf } from './snapshots.ts';
 

@@ -20,7 +20,6 @@ import { readStore } from '../../../store/catalog/format-level.ts';
 import { raiseTokens } from '../../../store/catalog/lock-tokens.ts';
 import { withoutPlaceholders } from '../../../store/catalog/placeholders.ts';
 import { accessKeyCodec } from '../../../store/catalog/records/access-key.ts';
-import { type StoreRestore, storeRestoreCodec, storeRestoreKey } from '../../../store/catalog/records/backup-run.ts';
 import { groupKey } from '../../../store/catalog/records/group.ts';
 import { accountIdOfStore, storeCodec, storeKey } from '../../../store/catalog/records/store-entry.ts';
 import { absent, readRecord, transact, unchanged } from '../../../store/catalog/stored.ts';
@@ -30,6 +29,7 @@ import type { Repository } from '../repository.ts';
 import { type Snapshot, shortId } from '../snapshot.ts';
 import type { BackupJob } from './backup-job.ts';
 import type { BackupDependencies } from './parts.ts';
+import { type StoreRestore, storeRestoreCodec, storeRestoreKey } from './run-records.ts';
 
 type Source = { readonly repository: Repository; readonly snapshot: Snapshot };
 

@@ -11,12 +11,6 @@ import {
   type RunStatus,
 } from '../../../contracts/admin/backup-service.ts';
 import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
-import {
-  type BackupRun,
-  backupRunCodec,
-  backupRunKey,
-  type RunKind,
-} from '../../../store/catalog/records/backup-run.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { asRead, readRecord, transact } from '../../../store/catalog/stored.ts';
 import { removalCommand } from '../remove-snapshots.ts';
@@ -26,6 +20,7 @@ import { isActive } from '../series.ts';
 import { printTime, shortId } from '../snapshot.ts';
 import { type BackupDependencies, retentionOf } from './parts.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
+import { type BackupRun, backupRunCodec, backupRunKey, type RunKind } from './run-records.ts';
 import { backupDueMs, drillDueMs, isOverdue, withoutFutureDates } from './schedule.ts';
 
 type Dependencies = Pick<BackupDependencies, 'context' | 'settings'>;

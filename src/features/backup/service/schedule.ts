@@ -6,7 +6,7 @@
 import { maxNodeSkewMs } from '../../../base/clock.ts';
 import { nextInSchedule } from '../../../base/config/backup-options.ts';
 import { dayMs } from '../../../base/units.ts';
-import type { BackupRun } from '../../../store/catalog/records/backup-run.ts';
+import type { BackupRun } from './run-records.ts';
 
 const minuteMs = 60_000;
 /** Clocks that are synchronized differ by less than this. */

@@ -2,8 +2,8 @@
 
 import type { Clock } from '../../../base/clock.ts';
 import { TeamSemaphore } from '../../../base/teams/team-semaphore.ts';
-import { maxMembers } from '../../../store/catalog/records/edge-member.ts';
 import type { PeerMethod } from '../../sites/peers.ts';
+import { maxMembers } from './member-records.ts';
 
 type CallLimit = { readonly running: number; readonly waiting: number };
 

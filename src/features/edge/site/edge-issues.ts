@@ -4,7 +4,7 @@ import { sh } from '../../../base/shell.ts';
 import type { EdgeStatus, MemberStatus } from '../../../contracts/admin/edge-service.ts';
 import type { IssueCode } from '../../../contracts/admin/issue-codes.ts';
 import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
-import { maxMembers } from '../../../store/catalog/records/edge-member.ts';
+import { maxMembers } from './member-records.ts';
 import { printNames } from './pin-status.ts';
 
 const maxExamples = 5;

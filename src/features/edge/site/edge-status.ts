@@ -9,10 +9,10 @@ import {
   edgeReportKey,
   isGranted,
 } from '../../../store/catalog/records/edge.ts';
-import { type MemberRecord, readMembers } from '../../../store/catalog/records/edge-member.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { namesOf } from './grants.ts';
+import { type MemberRecord, readMembers } from './member-records.ts';
 import { duplicatesOf } from './member-report.ts';
 import { silentMs } from './messages.ts';
 import { judgePins, type Machines } from './pin-status.ts';

@@ -23,7 +23,6 @@ import {
   isGranted,
   maxEdges,
 } from '../../../store/catalog/records/edge.ts';
-import { findFleets, membersOf } from '../../../store/catalog/records/edge-member.ts';
 import {
   asRead,
   collectRecords,
@@ -41,6 +40,7 @@ import { type BlockMethod, maxEdgeRequestBytes, type Peer, type PeerMethod } fro
 import { refuseWhileStarting } from '../../sites/requests/forward.ts';
 import { machinesOf, readEdgeStatus, readReports } from './edge-status.ts';
 import { findGrantable, grantOf, namesOf, refuseSuccessors } from './grants.ts';
+import { findFleets, membersOf } from './member-records.ts';
 import { edgeMethodPrefix } from './messages.ts';
 import type { Roster } from './roster.ts';
 import type { EdgeMethods, EdgesDependencies, Upstream } from './serve-edges.ts';

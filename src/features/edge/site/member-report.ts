@@ -5,7 +5,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import { isIpAddress, plainAddress } from '../../../base/net/ip-range.ts';
 import { KiB } from '../../../base/units.ts';
 import { edgeReportCodec } from '../../../store/catalog/records/edge.ts';
-import { type MemberRecord, memberCodec } from '../../../store/catalog/records/edge-member.ts';
+import { type MemberRecord, memberCodec } from './member-records.ts';
 import { reportEveryMs, silentMs } from './messages.ts';
 
 export type MemberReport = Pick<MemberRecord, 'info' | 'report'>;

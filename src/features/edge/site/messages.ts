@@ -12,8 +12,8 @@ import {
 import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
 import { bucketCodec } from '../../../store/catalog/records/bucket.ts';
 import { edgeReportCodec } from '../../../store/catalog/records/edge.ts';
-import { memberInfoField } from '../../../store/catalog/records/edge-member.ts';
 import { sitePinsCodec } from '../../../store/catalog/records/edge-pins.ts';
+import { memberInfoField } from './member-records.ts';
 
 /** An edge may call only the methods with this prefix. They check that it asks only for its own buckets. */
 export const edgeMethodPrefix = 'edge-';

@@ -2,9 +2,9 @@ import { expect, test } from 'vitest';
 import { CopysetError } from '../../../base/errors.ts';
 import { systemRandom as random } from '../../../base/random.ts';
 import { dayMs } from '../../../base/units.ts';
-import { type MemberInfo, maxMembers, readMembers } from '../../../store/catalog/records/edge-member.ts';
 import { withCommit } from '../../../store/kv/kv.ts';
 import { MemoryKv } from '../../../store/kv/memory/memory-kv.ts';
+import { type MemberInfo, maxMembers, readMembers } from './member-records.ts';
 import { checkReport, duplicatesOf } from './member-report.ts';
 import { Roster } from './roster.ts';
 

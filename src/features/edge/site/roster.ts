@@ -17,15 +17,9 @@ import type { Clock } from '../../../base/clock.ts';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { sha256 } from '../../../base/hash/hash.ts';
-import {
-  type MemberRecord,
-  maxMembers,
-  memberCodec,
-  memberKey,
-  membersOf,
-} from '../../../store/catalog/records/edge-member.ts';
 import { asRead, commitEach, type Stored, scanRecords, unchanged } from '../../../store/catalog/stored.ts';
 import type { Commit, Kv } from '../../../store/kv/kv.ts';
+import { type MemberRecord, maxMembers, memberCodec, memberKey, membersOf } from './member-records.ts';
 import { hasNews, type MemberReport, nextRecord } from './member-report.ts';
 import { type MemberList, reportEveryMs, silentMs } from './messages.ts';
 

@@ -4,7 +4,6 @@ import { CopysetError, needsForce } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import { KiB } from '../../../base/units.ts';
 import type { PairChange } from '../../../contracts/admin/group-service.ts';
-import { allSets, setsCodec } from '../../../store/catalog/records/failover-sets.ts';
 import {
   type GroupRecord,
   greetersCodec,
@@ -21,6 +20,7 @@ import {
 import { commitEach, type Stored, scanRecords, unchanged } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { needsArbiter } from '../replication.ts';
+import { allSets, setsCodec } from './failover-sets.ts';
 import { findPeer, isHome, membersOf, partnerOf, peersOf, requireHome, withoutSite, withSite } from './site-list.ts';
 
 const minLimit = KiB;

@@ -18,11 +18,11 @@ import { newId } from '../../../contracts/storage/ids.ts';
 import { changeBucket, findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isReplica, isReplicated, type ReplicatedBucket, sourcesOf } from '../../../store/catalog/replicated.ts';
-import { withUnseenWrites } from '../../../store/catalog/unseen-writes.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import type { ForwardedWrite } from '../replication.ts';
 import { ignorePassing, withCurrentRoles } from '../roles/agree.ts';
 import { type CatchUp, catchUpWith } from '../roles/catch-up.ts';
+import { withUnseenWrites } from './unseen-keys.ts';
 
 const maxWaitMs = 10_000;
 const pauseMs = 250;

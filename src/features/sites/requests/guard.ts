@@ -34,7 +34,6 @@ import {
   sourcesOf,
 } from '../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
-import { findUnseenWrite, type Keys } from '../../../store/catalog/unseen-writes.ts';
 import { bucketInfo } from '../../../store/object/info.ts';
 import type {
   BucketChange,
@@ -46,6 +45,7 @@ import type {
   WriteOptions,
 } from '../../../store/object/store.ts';
 import type { BlockParts } from '../blocks/intakes.ts';
+import { findUnseenWrite, type Keys } from '../link/unseen-keys.ts';
 import { isSiteFailure } from '../peers.ts';
 import { hasKeptHistory } from '../protocol/core/roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';

@@ -17,7 +17,6 @@ import { CopysetError } from '../../../base/errors.ts';
 import { requireNoLocks, requireRemovable } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
-import { deletionNoteCodec, deletionNoteKey } from '../../../store/catalog/records/pair-names.ts';
 import { versionsIn } from '../../../store/catalog/records/version.ts';
 import { isHome, type ReplicatedBucket, requireHome } from '../../../store/catalog/replicated.ts';
 import { emptyRange } from '../../../store/catalog/stored.ts';
@@ -32,6 +31,7 @@ import { catchUpWith, reachMs } from './catch-up.ts';
 import { askForCopies } from './copies.ts';
 import { removeCopy } from './names/deleted-copies.ts';
 import { needsSite, tellOrRelease, whenAlone } from './names/partner.ts';
+import { deletionNoteCodec, deletionNoteKey } from './names/records.ts';
 import { readPair } from './sets/records.ts';
 import { changeSites, findSame } from './store-roles.ts';
 

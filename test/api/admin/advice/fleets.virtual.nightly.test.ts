@@ -1,7 +1,7 @@
 /** Follows the advice of `status` about the members of a fleet. */
 import { expect, test } from 'vitest';
 import { mapBounded } from '../../../../src/base/async/promises.ts';
-import { maxMembers } from '../../../../src/store/catalog/records/edge-member.ts';
+import { maxMembers } from '../../../../src/features/edge/site/member-records.ts';
 import { remedyByHand } from '../../../support/advice.ts';
 import { addFleet } from '../../../support/fleet-caller.ts';
 import { TestSite } from '../../../support/joined-sites.ts';

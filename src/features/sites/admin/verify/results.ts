@@ -2,16 +2,16 @@
 
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import type { LastVerification, Verification } from '../../../../contracts/admin/verification.ts';
+import { type ReplicatedBucket, readLink } from '../../../../store/catalog/replicated.ts';
+import { absent, asRead, readRecord, scanRecords, transact, unchanged } from '../../../../store/catalog/stored.ts';
+import type { SiteParts } from '../../protocol/parts.ts';
 import {
   type VerificationPosition,
   type VerificationRecord,
   verificationCodec,
   verificationKey,
   verificationsOf,
-} from '../../../../store/catalog/records/verification.ts';
-import { type ReplicatedBucket, readLink } from '../../../../store/catalog/replicated.ts';
-import { absent, asRead, readRecord, scanRecords, transact, unchanged } from '../../../../store/catalog/stored.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+} from './record.ts';
 
 /** A verification that has failed is tried again after this time, or after a period if that is shorter. */
 const retryMs = 60 * 60_000;

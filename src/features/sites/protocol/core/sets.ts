@@ -1,6 +1,6 @@
 /** The rules of failover sets that need no I/O. roles/sets/README.md explains the protocol. */
 import type { BucketSites, SiteRoles } from '../../../../store/catalog/records/bucket-sites.ts';
-import type { SetsRecord, Term } from '../../../../store/catalog/records/failover-sets.ts';
+import type { SetsRecord, Term } from '../../group/failover-sets.ts';
 import type { GroupView } from '../../peers.ts';
 
 export type SetName = { readonly home: string; readonly standby: string };

@@ -20,7 +20,6 @@ import {
   noReport,
 } from '../../../../store/catalog/records/link.ts';
 import type { LogPosition } from '../../../../store/catalog/records/log-position.ts';
-import { reservationCodec, reservationKey } from '../../../../store/catalog/records/pair-names.ts';
 import { isUnsettled, type ReplicatedBucket, unsettled } from '../../../../store/catalog/replicated.ts';
 import { absent, transact, unchanged } from '../../../../store/catalog/stored.ts';
 import { checkBucketName } from '../../../../store/object/names.ts';
@@ -35,6 +34,7 @@ import { changeSites, findSame } from '../store-roles.ts';
 import { announceBucket } from './messages.ts';
 import { tellOrRelease, whenAlone } from './partner.ts';
 import { readName } from './read-names.ts';
+import { reservationCodec, reservationKey } from './records.ts';
 import { readNotes, syncNames } from './sync.ts';
 
 type Announcement = ReturnType<typeof announceBucket.request.decode>;

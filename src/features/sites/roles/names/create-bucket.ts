@@ -15,7 +15,6 @@ import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
 import { type BucketId, newId } from '../../../../contracts/storage/ids.ts';
 import { addBucket, bucketExists } from '../../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
-import { reservationKey } from '../../../../store/catalog/records/pair-names.ts';
 import { isReplicated, isUnsettled } from '../../../../store/catalog/replicated.ts';
 import { absent } from '../../../../store/catalog/stored.ts';
 import { checkBucketName } from '../../../../store/object/names.ts';
@@ -29,6 +28,7 @@ import { announce, confirmBucket } from './confirm-bucket.ts';
 import { lookUpName, requestBucket } from './messages.ts';
 import { type NameDependencies, needsSite, notActive, proveOrAsk, requireActive, whenAlone } from './partner.ts';
 import { fetchCopy, needsNoProof, readName, settling } from './read-names.ts';
+import { reservationKey } from './records.ts';
 import { hasReservationsOf, nameIsElsewhere } from './reservations.ts';
 import { syncNames } from './sync.ts';
 

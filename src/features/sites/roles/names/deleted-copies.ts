@@ -6,13 +6,6 @@ import { type Deleting, removeBucket } from '../../../../store/catalog/buckets.t
 import { readKeptBucket } from '../../../../store/catalog/deleted-buckets.ts';
 import { planVersions, removing } from '../../../../store/catalog/plan-versions.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
-import {
-  type DeletionNote,
-  deletionNoteCodec,
-  deletionNoteKey,
-  reservationCodec,
-  reservationKey,
-} from '../../../../store/catalog/records/pair-names.ts';
 import { versionCodec, versionsIn } from '../../../../store/catalog/records/version.ts';
 import { isReplicated, type ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import { readRecord, transact, unchanged } from '../../../../store/catalog/stored.ts';
@@ -24,6 +17,7 @@ import { planKeeping } from '../../protocol/keep-removed.ts';
 import type { BucketName, Copy } from '../../protocol/messages.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { findSame, storeSites } from '../store-roles.ts';
+import { type DeletionNote, deletionNoteCodec, deletionNoteKey, reservationCodec, reservationKey } from './records.ts';
 
 /** A removal takes up to nine operations, and the commit stores its record again. */
 const perCommit = { versions: 10, bytes: 256 * KiB };

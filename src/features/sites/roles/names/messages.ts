@@ -12,8 +12,8 @@ import {
 import { defineRecord, optional, required } from '../../../../store/catalog/codec/record.ts';
 import { bucketCodec } from '../../../../store/catalog/records/bucket.ts';
 import { logPositionField } from '../../../../store/catalog/records/log-position.ts';
-import { deletionNoteCodec, reservationCodec } from '../../../../store/catalog/records/pair-names.ts';
 import { question } from '../../protocol/messages.ts';
+import { deletionNoteCodec, reservationCodec } from './records.ts';
 
 const bucketField = recordField(bucketCodec);
 const reservationsField = listField(recordField(reservationCodec));

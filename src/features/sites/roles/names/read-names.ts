@@ -5,7 +5,6 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import type { BucketPage } from '../../../../store/catalog/buckets.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../../store/catalog/records/bucket.ts';
-import { reservationKey } from '../../../../store/catalog/records/pair-names.ts';
 import { isHome, isUnsettled, unsettled } from '../../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../../store/catalog/stored.ts';
 import { listedBucket } from '../../../../store/object/info.ts';
@@ -18,6 +17,7 @@ import { ignorePassing } from '../agree.ts';
 import type { Pair } from '../sets/records.ts';
 import { listNames, lookUpName } from './messages.ts';
 import { maxWaitMs, type NameDependencies, proveOrAsk, requireActive, whenAlone } from './partner.ts';
+import { reservationKey } from './records.ts';
 import { nameIsElsewhere } from './reservations.ts';
 import { syncNames } from './sync.ts';
 

@@ -7,6 +7,11 @@ import { CopysetError } from '../../../../base/errors.ts';
 import { withoutPlaceholders } from '../../../../store/catalog/placeholders.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../../store/catalog/records/bucket-sites.ts';
+import { isHome, isReplica, isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';
+import { asRead, collectRecords, commitEach, readRecord, scanRecords } from '../../../../store/catalog/stored.ts';
+import type { Kv } from '../../../../store/kv/kv.ts';
+import type { SiteParts } from '../../protocol/parts.ts';
+import { changeSites } from '../store-roles.ts';
 import {
   allReservations,
   type Reservation,
@@ -14,12 +19,7 @@ import {
   reservationKey,
   reservingSiteCodec,
   reservingSiteKey,
-} from '../../../../store/catalog/records/pair-names.ts';
-import { isHome, isReplica, isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';
-import { asRead, collectRecords, commitEach, readRecord, scanRecords } from '../../../../store/catalog/stored.ts';
-import type { Kv } from '../../../../store/kv/kv.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
-import { changeSites } from '../store-roles.ts';
+} from './records.ts';
 
 /** The partner creates a bucket after it has announced it, so a list from in between must not end the reservation. */
 const maxAnnouncedMs = 60_000;

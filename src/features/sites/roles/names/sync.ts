@@ -6,18 +6,13 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { deadline } from '../../../../base/clock.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import type { BucketId } from '../../../../contracts/storage/ids.ts';
-import {
-  allDeletionNotes,
-  type DeletionNote,
-  deletionNoteCodec,
-  deletionNoteKey,
-} from '../../../../store/catalog/records/pair-names.ts';
 import { commitEach, scanRecords } from '../../../../store/catalog/stored.ts';
 import { answering, ask, type PeerMethod } from '../../peers.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { reachMs } from '../catch-up.ts';
 import { condemnCopy, removeCondemned } from './deleted-copies.ts';
 import { exchangeNames } from './messages.ts';
+import { allDeletionNotes, type DeletionNote, deletionNoteCodec, deletionNoteKey } from './records.ts';
 import { listOwnNames, storeReservations } from './reservations.ts';
 
 type News = ReturnType<typeof exchangeNames.request.decode>;

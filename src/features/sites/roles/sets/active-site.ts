@@ -3,7 +3,7 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../../../../base/errors.ts';
 import { flagField } from '../../../../store/catalog/codec/fields.ts';
 import { required } from '../../../../store/catalog/codec/record.ts';
-import type { SetsRecord } from '../../../../store/catalog/records/failover-sets.ts';
+import type { SetsRecord } from '../../group/failover-sets.ts';
 import { answering, ask, type PeerMethod } from '../../peers.ts';
 import { activeOf } from '../../protocol/core/sets.ts';
 import { question } from '../../protocol/messages.ts';

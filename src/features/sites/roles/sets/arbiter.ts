@@ -9,7 +9,7 @@ import { CopysetError } from '../../../../base/errors.ts';
 import { newId } from '../../../../contracts/storage/ids.ts';
 import { enumField, idField, uintField } from '../../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
-import type { SetsRecord } from '../../../../store/catalog/records/failover-sets.ts';
+import type { SetsRecord } from '../../group/failover-sets.ts';
 import type { SetName } from '../../protocol/core/sets.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { needsArbiter } from '../../replication.ts';

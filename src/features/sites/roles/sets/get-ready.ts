@@ -2,8 +2,8 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
 import { CopysetError, throwIfBug } from '../../../../base/errors.ts';
-import type { SetsRecord } from '../../../../store/catalog/records/failover-sets.ts';
 import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
+import type { SetsRecord } from '../../group/failover-sets.ts';
 import { haveSameRoles } from '../../protocol/core/roles.ts';
 import { haveSameTerm, isAhead, isSameSet, setOf } from '../../protocol/core/sets.ts';
 import type { Copy } from '../../protocol/messages.ts';

@@ -2,7 +2,7 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
 import { throwIfBug, toCopysetError } from '../../../../base/errors.ts';
-import type { SetsRecord } from '../../../../store/catalog/records/failover-sets.ts';
+import type { SetsRecord } from '../../group/failover-sets.ts';
 import { releasesLostStandby } from '../../protocol/core/change-roles.ts';
 import { activeOf, countStep, isAhead } from '../../protocol/core/sets.ts';
 import { releaseBucket } from '../lost-standby.ts';

@@ -13,7 +13,7 @@ import { settlesWithin } from '../../../../base/clock.ts';
 import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { CopysetError, toCopysetError } from '../../../../base/errors.ts';
 import { runForTeam, serverTeam } from '../../../../base/teams/current-team.ts';
-import type { SetsRecord } from '../../../../store/catalog/records/failover-sets.ts';
+import type { SetsRecord } from '../../group/failover-sets.ts';
 import { activeOf, haveSameTerm, isAhead } from '../../protocol/core/sets.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { isForeign, leaseMs, readEntry } from './arbiter.ts';

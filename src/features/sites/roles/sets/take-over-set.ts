@@ -8,8 +8,8 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
 import { isCopysetError } from '../../../../base/errors.ts';
-import type { SetsRecord, Term } from '../../../../store/catalog/records/failover-sets.ts';
 import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
+import type { SetsRecord, Term } from '../../group/failover-sets.ts';
 import { activeOf, countStep, takeoverStep } from '../../protocol/core/sets.ts';
 import { rolesChanged } from '../../protocol/problems.ts';
 import { raiseEpoch } from '../raise-epoch.ts';

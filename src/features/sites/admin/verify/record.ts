@@ -2,10 +2,10 @@
  * The last verification of a replica against its home. Both sites have the record; see
  * features/sites/admin/verify/results.ts.
  */
-import type { BucketId } from '../../../contracts/storage/ids.ts';
-import { bytesField, recordField, textField, uintField } from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
+import { bytesField, recordField, textField, uintField } from '../../../../store/catalog/codec/fields.ts';
+import { idKey, keyOf, rangeOf, textKey } from '../../../../store/catalog/codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
 
 const positionFields = {
   /** The catalog key of the last version that was compared. */

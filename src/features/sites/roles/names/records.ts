@@ -1,9 +1,9 @@
 /** What a site of a protected pair records about the names of buckets. features/sites/roles/names uses the records. */
-import type { BucketId } from '../../../contracts/storage/ids.ts';
-import { idField, textField, uintField } from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
-import { rolesField } from './bucket-sites.ts';
+import type { BucketId } from '../../../../contracts/storage/ids.ts';
+import { idField, textField, uintField } from '../../../../store/catalog/codec/fields.ts';
+import { idKey, keyOf, rangeOf, textKey } from '../../../../store/catalog/codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
+import { rolesField } from '../../../../store/catalog/records/bucket-sites.ts';
 
 const nameFields = { name: required(1, textField), id: required(2, idField<BucketId>()) };
 

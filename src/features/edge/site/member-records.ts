@@ -1,11 +1,11 @@
 /** The members of a fleet, which is one edge on many machines. docs/design/edges.md explains the design. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { Kv } from '../../kv/kv.ts';
-import { flagField, listField, recordField, textField, uintField } from '../codec/fields.ts';
-import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
-import { collectRecords, type KeyRange } from '../stored.ts';
-import { edgeReportCodec } from './edge.ts';
+import { flagField, listField, recordField, textField, uintField } from '../../../store/catalog/codec/fields.ts';
+import { keyOf, rangeOf, textKey } from '../../../store/catalog/codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import { edgeReportCodec } from '../../../store/catalog/records/edge.ts';
+import { collectRecords, type KeyRange } from '../../../store/catalog/stored.ts';
+import type { Kv } from '../../../store/kv/kv.ts';
 
 export const maxMembers = 512;
 

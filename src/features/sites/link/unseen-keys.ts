@@ -3,7 +3,7 @@
  * The bucket's record lists the keys of such writes, so that no node answers for them from the older copy.
  * features/sites/link/unseen-writes.ts adds and removes the entries.
  */
-import type { BucketRecord, UnseenWrite } from './records/bucket.ts';
+import type { BucketRecord, UnseenWrite } from '../../../store/catalog/records/bucket.ts';
 
 /** One key, or all keys that begin with a text. */
 export type Keys = { readonly key: string; readonly isPrefix?: boolean | undefined };

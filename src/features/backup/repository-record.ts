@@ -1,8 +1,9 @@
 /** What a store remembers about one repository of backups. See backup/write-access.ts and backup/series.ts. */
-import type { Put } from '../../kv/kv.ts';
-import { flagField, idField, listField, textField, uintField } from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+import { flagField, idField, listField, textField, uintField } from '../../store/catalog/codec/fields.ts';
+import { idKey, keyOf, rangeOf, terminator, textKey } from '../../store/catalog/codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../../store/catalog/codec/record.ts';
+import type { Put } from '../../store/kv/kv.ts';
 
 const fields = {
   /** Every job that changes the repository writes a new token, and so fences out the job before it. */

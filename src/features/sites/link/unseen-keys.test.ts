@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import type { BucketRecord, UnseenWrite } from './records/bucket.ts';
-import { findUnseenWrite, withUnseenWrites } from './unseen-writes.ts';
+import type { BucketRecord, UnseenWrite } from '../../../store/catalog/records/bucket.ts';
+import { findUnseenWrite, withUnseenWrites } from './unseen-keys.ts';
 
 const bucketWith = (unseenWrites: readonly UnseenWrite[]) => ({ unseenWrites }) as BucketRecord;
 
