@@ -11,7 +11,7 @@ import { path as pathValue } from '../base/config/value.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { OperationName } from '../contracts/admin/operations.ts';
 import { isUrl } from '../contracts/storage/volume-location.ts';
-import { allTargets, targetCodec } from '../store/catalog/records/target.ts';
+import { allTargets, targetCodec } from '../store/catalog/records/attachment.ts';
 import { collectRecords } from '../store/catalog/stored.ts';
 import { pathsOf } from '../store/startup/directory/open-directory.ts';
 import { localPathsOf } from '../store/startup/local-paths.ts';

@@ -4,10 +4,11 @@ import { present } from '../../src/base/assert.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import { decrypt } from '../../src/base/encryption/cipher.ts';
 import { isCopysetError } from '../../src/base/errors.ts';
+import { groupSecretsCodec } from '../../src/features/sites/group/records.ts';
 import { dial, type Route } from '../../src/features/sites/group/wire/dial.ts';
 import { newSecureContext } from '../../src/features/sites/group/wire/protocol.ts';
 import { readDataKey } from '../../src/store/access/data-key.ts';
-import { groupCodec, groupKey, groupSecretsCodec, groupSecretsLabel } from '../../src/store/catalog/records/group.ts';
+import { groupCodec, groupKey, groupSecretsLabel } from '../../src/store/catalog/records/group.ts';
 import { readRecord } from '../../src/store/catalog/stored.ts';
 import type { Kv } from '../../src/store/kv/kv.ts';
 

@@ -10,7 +10,6 @@ import { nameForRestore } from '../../contracts/admin/backup-service.ts';
 import { codeOfClass } from '../../contracts/storage/erasure-code.ts';
 import { type BucketId, newId } from '../../contracts/storage/ids.ts';
 import { addBucket, changeBucket, findBucket, listBuckets } from '../../store/catalog/buckets.ts';
-import { withRulesDisabled } from '../../store/catalog/lifecycle/rules.ts';
 import { findPlaceholder, isPlaceholder, removePlaceholder } from '../../store/catalog/placeholders.ts';
 import { setQuota } from '../../store/catalog/quotas.ts';
 import {
@@ -184,7 +183,10 @@ function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name }: B
     lineage: newId<string>(random),
   };
   // The versions keep their dates, so lifecycle and checkpoint rules could at once delete what was restored.
-  const lifecycle = settings.lifecycle && withRulesDisabled(settings.lifecycle);
+  const lifecycle = settings.lifecycle && {
+    ...settings.lifecycle,
+    rules: settings.lifecycle.rules.map((rule) => ({ ...rule, isEnabled: false })),
+  };
   const checkpointRules = settings.checkpointRules?.map((rule) => ({ ...rule, keep: undefined }));
   return {
     ...bucketDefaults,

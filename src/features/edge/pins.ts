@@ -20,7 +20,7 @@ import { cmd, sh } from '../../base/shell.ts';
 import { hourMs, MiB } from '../../base/units.ts';
 import type { EdgePin } from '../../contracts/admin/edge-service.ts';
 import { type Issue, issue } from '../../contracts/admin/issues.ts';
-import { noSitePins, type PinsReport, type SitePins, sitePinsCodec } from '../../store/catalog/records/edge-pins.ts';
+import { noSitePins, type SitePins, sitePinsCodec } from '../../store/catalog/records/attachment.ts';
 import type { KeyRange } from '../../store/catalog/stored.ts';
 import type { Disk } from '../../store/disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../store/disk/whole-file.ts';
@@ -28,6 +28,7 @@ import type { Kv } from '../../store/kv/kv.ts';
 import type { Fetcher, Wanted } from './fetcher.ts';
 import { maxPinnedBlocks, noPlans, type Plan, type PlanOptions, type Plans, planPins } from './plan-pins.ts';
 import { asDirectory, isBelow, isNamedBy, isSame, type PinPath, printPath, resolvePath } from './site/pin-path.ts';
+import type { PinsReport } from './site/reports.ts';
 import type { View } from './view.ts';
 
 export type PinsOptions = {

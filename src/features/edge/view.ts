@@ -29,7 +29,6 @@ import {
 import { keyOf, textKey } from '../../store/catalog/codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../store/catalog/codec/record.ts';
 import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
-import type { EdgeReport } from '../../store/catalog/records/edge.ts';
 import { versionsIn } from '../../store/catalog/records/version.ts';
 import { deleteRange, readRecord } from '../../store/catalog/stored.ts';
 import { commonLimits, type Kv, type KvLimits } from '../../store/kv/kv.ts';
@@ -44,6 +43,7 @@ import {
   syncEdge,
   type VersionEntry,
 } from './site/messages.ts';
+import type { EdgeReport } from './site/reports.ts';
 import { type Upstream, upstreamName } from './upstream.ts';
 
 /** The edge's catalog commits a whole answer at once. */

@@ -8,11 +8,11 @@ import { counted } from '../../base/text/counted.ts';
 import { hourMs, MiB } from '../../base/units.ts';
 import { type Issue, issue } from '../../contracts/admin/issues.ts';
 import type { WebhookStatus } from '../../contracts/admin/webhook-status.ts';
-import { eventQueueCodec, eventQueueKey } from '../../store/catalog/records/event.ts';
 import { readRecord } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { Delivery, pollMs } from './delivery.ts';
 import { type Sender, timeOf } from './message.ts';
+import { eventQueueCodec, eventQueueKey } from './queue-record.ts';
 import { findQueues, hasDroppedLately, oldestEvent, trimQueue } from './queues.ts';
 import { Webhook, type WebhookSettings } from './webhook.ts';
 

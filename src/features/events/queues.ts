@@ -9,17 +9,7 @@ import { allDone } from '../../base/async/promises.ts';
 import { compareBytes, equalBytes, successor } from '../../base/bytes.ts';
 import { runForTeam } from '../../base/teams/current-team.ts';
 import { dayMs } from '../../base/units.ts';
-import {
-  allEventQueues,
-  allEvents,
-  type EventQueueRecord,
-  type EventRecord,
-  eventCodec,
-  eventQueueCodec,
-  eventQueueKey,
-  eventsFor,
-  eventsOfTeam,
-} from '../../store/catalog/records/event.ts';
+import { allEvents, type EventRecord, eventCodec, eventsFor, eventsOfTeam } from '../../store/catalog/records/event.ts';
 import {
   asRead,
   collectRecords,
@@ -31,6 +21,7 @@ import {
 } from '../../store/catalog/stored.ts';
 import type { Entry, Kv } from '../../store/kv/kv.ts';
 import { timeOf } from './message.ts';
+import { allEventQueues, type EventQueueRecord, eventQueueCodec, eventQueueKey } from './queue-record.ts';
 
 /** An event is dropped when it has waited this long. */
 const maxWaitMs = 7 * dayMs;

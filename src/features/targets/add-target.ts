@@ -9,7 +9,7 @@ import { cmd } from '../../base/shell.ts';
 import type { NewTarget } from '../../contracts/admin/target-service.ts';
 import { newId } from '../../contracts/storage/ids.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
-import { allTargets, type TargetRecord, targetCodec, targetKey } from '../../store/catalog/records/target.ts';
+import { allTargets, type TargetRecord, targetCodec, targetKey } from '../../store/catalog/records/attachment.ts';
 import { asRead, collectRecords, scanRecords } from '../../store/catalog/stored.ts';
 import { checkKey } from '../../store/object/names.ts';
 import { parallelSystemCalls } from './copier.ts';

@@ -14,7 +14,6 @@ import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '.
 import { isSourceChanged } from '../../clients/transfer/source.ts';
 import { lastFilesAround } from '../../contracts/checkpoints/last-files/names.ts';
 import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
-import type { TargetProgress } from '../../store/catalog/records/target.ts';
 import type { Backlog, Due } from './backlog.ts';
 import type { TargetDependencies } from './dependencies.ts';
 import type { Destination } from './destination.ts';
@@ -22,6 +21,7 @@ import { openDestination } from './destinations/open-destination.ts';
 import { type CopyContext, type CopyFailure, KeyCopy } from './key-copy.ts';
 import { findSkipReason } from './last-files.ts';
 import type { LeftoverSearch, SearchContext } from './leftovers.ts';
+import type { TargetProgress } from './records.ts';
 
 export type Trouble = Pick<TargetProgress, 'trouble' | 'problem'>;
 

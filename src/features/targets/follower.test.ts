@@ -3,9 +3,9 @@ import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { systemClock } from '../../base/clock.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
-import { type TargetProgress, targetProgressCodec } from '../../store/catalog/records/target.ts';
 import { Backlog } from './backlog.ts';
 import { Follower } from './follower.ts';
+import { type TargetProgress, targetProgressCodec } from './records.ts';
 
 test('a scan that loses the log goes on, and the watermark waits for a second one', async () => {
   const { kv, store } = await startMemoryStorage({ volumes: 3 });

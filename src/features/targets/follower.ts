@@ -15,16 +15,8 @@ import { asBuffer, compareBytes, successor, utf8 } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { ShownJob } from '../../base/jobs/jobs.ts';
 import { listKeys } from '../../store/catalog/listing.ts';
+import type { TargetRecord } from '../../store/catalog/records/attachment.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
-import {
-  copiesAt,
-  copyCodec,
-  copyKey,
-  retriesAt,
-  retryCodec,
-  type TargetProgress,
-  type TargetRecord,
-} from '../../store/catalog/records/target.ts';
 import { listedVersionDecoder, versionsIn, versionTailBytes } from '../../store/catalog/records/version.ts';
 import { isReplicated, readCompleteMs } from '../../store/catalog/replicated.ts';
 import type { Change } from '../../store/kv/kv.ts';
@@ -32,6 +24,7 @@ import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import { type Backlog, firstKey, inKeyOrder } from './backlog.ts';
 import type { TargetDependencies } from './dependencies.ts';
 import { isRetryDue } from './key-copy.ts';
+import { copiesAt, copyCodec, copyKey, retriesAt, retryCodec, type TargetProgress } from './records.ts';
 
 export type Position = Pick<
   TargetProgress,

@@ -17,13 +17,14 @@ import { dayMs } from '../../base/units.ts';
 import type { Content } from '../../clients/transfer/copy-version.ts';
 import type { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import { findReplaceable } from '../../store/catalog/find-version.ts';
+import type { TargetRecord } from '../../store/catalog/records/attachment.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
-import type { CopyRecord, RetryRecord, TargetRecord } from '../../store/catalog/records/target.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import type { TargetDependencies } from './dependencies.ts';
 import type { Destination, Found, Write } from './destination.ts';
 import type { KeyRecords, Ledger } from './ledger.ts';
 import { describeLeftover, mayHaveLeftovers } from './leftovers.ts';
+import type { CopyRecord, RetryRecord } from './records.ts';
 import { contentOf, partBytes, type Reading } from './store-source.ts';
 
 export type CopyContext = Reading &

@@ -4,6 +4,11 @@
  */
 import type { LinkedAbort } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { type TargetRecord, targetRunKey } from '../../store/catalog/records/attachment.ts';
+import { readRecord, type Stored, scanRecords, unchanged } from '../../store/catalog/stored.ts';
+import type { Commit, Kv } from '../../store/kv/kv.ts';
+import { withRetriedReads } from '../../store/kv/retried-reads.ts';
+import type { TargetDependencies } from './dependencies.ts';
 import {
   type CopyRecord,
   copyCodec,
@@ -13,15 +18,9 @@ import {
   retryCodec,
   retryKey,
   type TargetProgress,
-  type TargetRecord,
   targetProgressCodec,
   targetProgressKey,
-  targetRunKey,
-} from '../../store/catalog/records/target.ts';
-import { readRecord, type Stored, scanRecords, unchanged } from '../../store/catalog/stored.ts';
-import type { Commit, Kv } from '../../store/kv/kv.ts';
-import { withRetriedReads } from '../../store/kv/retried-reads.ts';
-import type { TargetDependencies } from './dependencies.ts';
+} from './records.ts';
 
 /** The records of one object key. */
 export type KeyRecords = { readonly copy: CopyRecord | undefined; readonly retry: RetryRecord | undefined };

@@ -9,12 +9,13 @@
  */
 
 import { cmd } from '../../base/shell.ts';
-import type { TargetProgress, TargetRecord } from '../../store/catalog/records/target.ts';
+import type { TargetRecord } from '../../store/catalog/records/attachment.ts';
 import { maxKeyBytes } from '../../store/object/names.ts';
 import type { Backlog } from './backlog.ts';
 import type { TargetDependencies } from './dependencies.ts';
 import type { Destination } from './destination.ts';
 import type { Ledger } from './ledger.ts';
+import type { TargetProgress } from './records.ts';
 
 export type SearchContext = Pick<TargetDependencies, 'clock'> & {
   readonly target: TargetRecord;

@@ -7,16 +7,9 @@ import { LinkedAbort } from '../../base/async/abort.ts';
 import { Bandwidth } from '../../base/async/bandwidth.ts';
 import type { RoundControl } from '../../base/jobs/runner.ts';
 import { cmd } from '../../base/shell.ts';
+import { type TargetRecord, targetCodec, targetKey } from '../../store/catalog/records/attachment.ts';
 import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import { groupCodec, groupKey, selfOf } from '../../store/catalog/records/group.ts';
-import {
-  type TargetProgress,
-  type TargetRecord,
-  targetCodec,
-  targetKey,
-  targetProgressCodec,
-  targetProgressKey,
-} from '../../store/catalog/records/target.ts';
 import { mayLackVersions } from '../../store/catalog/replicated.ts';
 import { readRecord, type Stored } from '../../store/catalog/stored.ts';
 import { Backlog } from './backlog.ts';
@@ -25,6 +18,7 @@ import type { TargetDependencies } from './dependencies.ts';
 import { Follower } from './follower.ts';
 import { Ledger } from './ledger.ts';
 import { LeftoverSearch } from './leftovers.ts';
+import { type TargetProgress, targetProgressCodec, targetProgressKey } from './records.ts';
 import { noProgress } from './status.ts';
 
 const stepMs = 200;

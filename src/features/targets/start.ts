@@ -4,7 +4,7 @@ import { systemClock } from '../../base/clock.ts';
 import { systemRandom } from '../../base/random.ts';
 import type { TargetService } from '../../contracts/admin/target-service.ts';
 import type { Feature, Host } from '../../store/admin/feature.ts';
-import type { TargetChecks } from '../../store/catalog/records/target.ts';
+import type { TargetChecks } from '../../store/catalog/records/attachment.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
 import type { TargetDependencies } from './dependencies.ts';
 import { Targets } from './targets.ts';

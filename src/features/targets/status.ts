@@ -2,18 +2,12 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { TargetStatus } from '../../contracts/admin/target-service.ts';
+import type { TargetRecord } from '../../store/catalog/records/attachment.ts';
 import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
-import {
-  retriesAt,
-  retryCodec,
-  type TargetProgress,
-  type TargetRecord,
-  targetProgressCodec,
-  targetProgressKey,
-} from '../../store/catalog/records/target.ts';
 import { readRecord } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { mayHaveLeftovers } from './leftovers.ts';
+import { retriesAt, retryCodec, type TargetProgress, targetProgressCodec, targetProgressKey } from './records.ts';
 
 /** The progress of a target whose scan has not begun. */
 export const noProgress: TargetProgress = {

@@ -8,7 +8,7 @@ import type { Content } from '../../clients/transfer/copy-version.ts';
 import { type SourceNames, sourceChanged } from '../../clients/transfer/source.ts';
 import { type ByteRange, maxParts } from '../../clients/transfer/transfer.ts';
 import { cutParts } from '../../clients/transfer/uploaded-parts.ts';
-import type { TargetRecord } from '../../store/catalog/records/target.ts';
+import type { TargetRecord } from '../../store/catalog/records/attachment.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { versionIdOf } from '../../store/catalog/stamps.ts';
 import { headersOf } from '../../store/object/info.ts';

@@ -11,21 +11,15 @@ import { type TargetService, type TargetStatus, targetIssues } from '../../contr
 import type { Report } from '../../store/admin/feature.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { absenceCheck } from '../../store/catalog/confirm-reads.ts';
-import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import {
-  allTargetStates,
   allTargets,
-  copiesAt,
-  retriesAt,
-  retryCodec,
-  statesOfTarget,
   type TargetChecks,
   type TargetRecord,
   targetCodec,
   targetKey,
-  targetOfState,
   targetRunKey,
-} from '../../store/catalog/records/target.ts';
+} from '../../store/catalog/records/attachment.ts';
+import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import {
   collectRecords,
   deleteRange,
@@ -36,6 +30,7 @@ import {
   unchanged,
 } from '../../store/catalog/stored.ts';
 import type { TargetDependencies } from './dependencies.ts';
+import { allTargetStates, copiesAt, retriesAt, retryCodec, statesOfTarget, targetOfState } from './records.ts';
 import { decryptsUnasked, hasTakenNames, readStatus } from './status.ts';
 
 const pauseMs = 1_000;

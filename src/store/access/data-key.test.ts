@@ -1,8 +1,7 @@
 import { expect, test } from 'vitest';
 import { seededRandom } from '../../base/random.ts';
 import { addAccessKey, listAccessKeys } from '../catalog/access-keys.ts';
-import { attachmentCodec, attachmentKey } from '../catalog/records/attachment.ts';
-import { edgeCodec, edgeKey } from '../catalog/records/edge.ts';
+import { attachmentCodec, attachmentKey, edgeCodec, edgeKey } from '../catalog/records/attachment.ts';
 import { readRecord } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
-import { isGranted } from '../../../src/store/catalog/records/edge.ts';
+import { isGranted } from '../../../src/store/catalog/records/attachment.ts';
 import { Backups } from './in-memory.ts';
 
 test('a restored bucket counts as the original, and another bucket of its name does not', async () => {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { KiB, MiB } from '../../../src/base/units.ts';
 import { openS3Url } from '../../../src/clients/s3/location.ts';
-import { allTargetStates } from '../../../src/store/catalog/records/target.ts';
+import { allTargetStates } from '../../../src/features/targets/records.ts';
 import { hideRecord } from '../../support/hidden-record.ts';
 import { SmallDisk, whyNoMounts } from '../../support/mounts.ts';
 import type { Asked } from '../../support/unruly-proxy.ts';

@@ -3,7 +3,7 @@ import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import { targetCodec, targetKey } from '../../../src/store/catalog/records/target.ts';
+import { targetCodec, targetKey } from '../../../src/store/catalog/records/attachment.ts';
 import { readRecord } from '../../../src/store/catalog/stored.ts';
 import { testFolder } from '../../store/encryption/support.ts';
 import { followAdvice } from '../../support/advice.ts';

@@ -1,14 +1,8 @@
 /** What `status` at the upstream says about an edge and its members. All numbers are their own reports. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { EdgeStatus, MemberStatus } from '../../../contracts/admin/edge-service.ts';
+import { type EdgeRecord, edgeReportKey, isGranted } from '../../../store/catalog/records/attachment.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
-import {
-  type EdgeRecord,
-  type EdgeReport,
-  edgeReportCodec,
-  edgeReportKey,
-  isGranted,
-} from '../../../store/catalog/records/edge.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { namesOf } from './grants.ts';
@@ -16,6 +10,7 @@ import { type MemberRecord, readMembers } from './member-records.ts';
 import { duplicatesOf } from './member-report.ts';
 import { silentMs } from './messages.ts';
 import { judgePins, type Machines } from './pin-status.ts';
+import { type EdgeReport, edgeReportCodec } from './reports.ts';
 import { listOf } from './roster.ts';
 
 /** `nowMs` is the time of the wall clock. */

@@ -22,7 +22,7 @@ import {
   edgeReportKey,
   isGranted,
   maxEdges,
-} from '../../../store/catalog/records/edge.ts';
+} from '../../../store/catalog/records/attachment.ts';
 import {
   asRead,
   collectRecords,

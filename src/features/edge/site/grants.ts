@@ -2,8 +2,8 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
+import { type BucketGrant, type EdgeRecord, isGranted } from '../../../store/catalog/records/attachment.ts';
 import { type BucketRecord, bucketCodec, bucketKey, lastingIdOf } from '../../../store/catalog/records/bucket.ts';
-import { type BucketGrant, type EdgeRecord, isGranted } from '../../../store/catalog/records/edge.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 

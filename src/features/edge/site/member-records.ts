@@ -3,9 +3,9 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { flagField, listField, recordField, textField, uintField } from '../../../store/catalog/codec/fields.ts';
 import { keyOf, rangeOf, textKey } from '../../../store/catalog/codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
-import { edgeReportCodec } from '../../../store/catalog/records/edge.ts';
 import { collectRecords, type KeyRange } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
+import { edgeReportCodec } from './reports.ts';
 
 export const maxMembers = 512;
 

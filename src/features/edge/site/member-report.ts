@@ -4,9 +4,9 @@ import { address as addressType, printAddress } from '../../../base/config/value
 import { CopysetError } from '../../../base/errors.ts';
 import { isIpAddress, plainAddress } from '../../../base/net/ip-range.ts';
 import { KiB } from '../../../base/units.ts';
-import { edgeReportCodec } from '../../../store/catalog/records/edge.ts';
 import { type MemberRecord, memberCodec } from './member-records.ts';
 import { reportEveryMs, silentMs } from './messages.ts';
+import { edgeReportCodec } from './reports.ts';
 
 export type MemberReport = Pick<MemberRecord, 'info' | 'report'>;
 

@@ -10,10 +10,10 @@ import {
   uintField,
 } from '../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import { sitePinsCodec } from '../../../store/catalog/records/attachment.ts';
 import { bucketCodec } from '../../../store/catalog/records/bucket.ts';
-import { edgeReportCodec } from '../../../store/catalog/records/edge.ts';
-import { sitePinsCodec } from '../../../store/catalog/records/edge-pins.ts';
 import { memberInfoField } from './member-records.ts';
+import { edgeReportCodec } from './reports.ts';
 
 /** An edge may call only the methods with this prefix. They check that it asks only for its own buckets. */
 export const edgeMethodPrefix = 'edge-';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { PinsReport } from '../../../store/catalog/records/edge-pins.ts';
 import { explainUnmet, judgePins, warnAboutPins } from './pin-status.ts';
+import type { PinsReport } from './reports.ts';
 
 const complete = { bytes: 10, missingBytes: 0, excessBytes: 0, uncacheableBytes: 0 };
 const current: PinsReport = { revision: 'new', listDigest: 'a and b', isFailing: false, list: [complete] };

@@ -3,8 +3,9 @@
 import { sh } from '../../../base/shell.ts';
 import type { EdgeStatus, SitePinStatus, UnmetPinReason } from '../../../contracts/admin/edge-service.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
-import type { PinsReport, SitePins } from '../../../store/catalog/records/edge-pins.ts';
+import type { SitePins } from '../../../store/catalog/records/attachment.ts';
 import { printPath } from './pin-path.ts';
+import type { PinsReport } from './reports.ts';
 
 /** A member of a fleet, or an edge on one machine. */
 type Machine = {

@@ -18,9 +18,8 @@ import type { Counter } from '../../../base/observe/metrics/metrics.ts';
 import { TeamSemaphore } from '../../../base/teams/team-semaphore.ts';
 import { type EdgeSecret, readerKeyOf } from '../../../store/access/edge-keys.ts';
 import { fieldsFor } from '../../../store/catalog/bucket-travel.ts';
+import { type EdgeRecord, edgeReportKey, noSitePins } from '../../../store/catalog/records/attachment.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
-import { type EdgeRecord, edgeReportCodec, edgeReportKey } from '../../../store/catalog/records/edge.ts';
-import { boundedPinsReport, noSitePins } from '../../../store/catalog/records/edge-pins.ts';
 import { groupCodec, groupKey } from '../../../store/catalog/records/group.ts';
 import { versionCodec, versionKey } from '../../../store/catalog/records/version.ts';
 import { isReplicated, mayLackVersions, readCompleteMs, sitesOf } from '../../../store/catalog/replicated.ts';
@@ -56,6 +55,7 @@ import {
 import { type ChangeSource, readChanges, readVersionPage } from './read-changes.ts';
 import { contentOfPass, planForEdge } from './read-plans.ts';
 import { shareRecentChanges } from './recent-changes.ts';
+import { boundedPinsReport, edgeReportCodec } from './reports.ts';
 import { Roster } from './roster.ts';
 
 export type EdgesDependencies = Pick<GroupDependencies, 'clock' | 'dataKey' | 'account'> &

@@ -17,8 +17,16 @@ import { KiB } from '../../../base/units.ts';
 import type { SitePinStatus, WarmupFromSite } from '../../../contracts/admin/edge-service.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
-import { allEdges, type EdgeRecord, edgeCodec, isGranted } from '../../../store/catalog/records/edge.ts';
-import { maxSitePins, noSitePins, type SitePin, sitePinsCodec } from '../../../store/catalog/records/edge-pins.ts';
+import {
+  allEdges,
+  type EdgeRecord,
+  edgeCodec,
+  isGranted,
+  maxSitePins,
+  noSitePins,
+  type SitePin,
+  sitePinsCodec,
+} from '../../../store/catalog/records/attachment.ts';
 import { isReplicated, mayLackVersions } from '../../../store/catalog/replicated.ts';
 import { collectRecords } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';

@@ -11,7 +11,6 @@ import { MiB } from '../../../base/units.ts';
 import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
 import type { BlockRef } from '../../../store/catalog/codec/fields.ts';
-import { putOfTask, putOfWhole } from '../../../store/catalog/early-parts.ts';
 import { epochKey } from '../../../store/catalog/records/layout-entry.ts';
 import type { Content } from '../../../store/catalog/records/version.ts';
 import type { Put } from '../../../store/kv/kv.ts';
@@ -22,6 +21,7 @@ import type { SizedContent } from '../../../store/object/standby-transfer.ts';
 import type { BaseRange } from '../protocol/messages.ts';
 import { readBaseRange } from './bases/site-receiver.ts';
 import type { Downloader } from './download.ts';
+import { putOfTask, putOfWhole } from './early-parts.ts';
 import { type Block, storeBlock, storeContent, storeManifest } from './store-block.ts';
 
 /** Says where the blocks of one object come from, and how this site stores them. */

@@ -17,7 +17,7 @@ import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
-import { type Announced, announcedPartsOf, earlyPartsMs, idOfTasks } from '../../../store/catalog/early-parts.ts';
+import { type Announced, earlyPartsMs } from '../../../store/catalog/early-parts.ts';
 import { type BucketRecord, classOf } from '../../../store/catalog/records/bucket.ts';
 import { allParts, partCodec } from '../../../store/catalog/records/part.ts';
 import { deleteRange, scanRecords } from '../../../store/catalog/stored.ts';
@@ -29,6 +29,7 @@ import type { SiteParts } from '../protocol/parts.ts';
 import type { Carrier, Delivery, StoredBase, Task, TaskReport, Whole } from './carrier.ts';
 import type { CarrierPool } from './carrier-pool.ts';
 import { minChargedBytes } from './download.ts';
+import { announcedPartsOf, idOfTasks } from './early-parts.ts';
 import type { Block } from './store-block.ts';
 import { Turns } from './turns.ts';
 

@@ -4,23 +4,20 @@ import { CopysetError, needsForce } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import { KiB } from '../../../base/units.ts';
 import type { PairChange } from '../../../contracts/admin/group-service.ts';
-import {
-  type GroupRecord,
-  greetersCodec,
-  greetersRange,
-  groupChangeCodec,
-  groupChangeRange,
-  groupKey,
-  groupPositionKey,
-  type SiteEntry,
-  selfOf,
-  siteListenerCodec,
-  siteListenerRange,
-} from '../../../store/catalog/records/group.ts';
+import { type GroupRecord, groupKey, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { commitEach, type Stored, scanRecords, unchanged } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { needsArbiter } from '../replication.ts';
 import { allSets, setsCodec } from './failover-sets.ts';
+import {
+  greetersCodec,
+  greetersRange,
+  groupChangeCodec,
+  groupChangeRange,
+  groupPositionKey,
+  siteListenerCodec,
+  siteListenerRange,
+} from './records.ts';
 import { findPeer, isHome, membersOf, partnerOf, peersOf, requireHome, withoutSite, withSite } from './site-list.ts';
 
 const minLimit = KiB;

@@ -1,10 +1,10 @@
 /** Compares this site's access keys with another site's. A protected pair answers only if they are current. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { GroupPosition } from '../../../store/catalog/records/group.ts';
 import type { AccessKeyComparison } from '../replication.ts';
 import type { Greetings } from './greetings.ts';
 import type { GroupRecords } from './group-records.ts';
 import { includesChange, isOfTerm } from './history.ts';
+import type { GroupPosition } from './records.ts';
 import { findPeer, isHome } from './site-list.ts';
 
 export function compareAccessKeys(records: GroupRecords, greetings: Greetings): AccessKeyComparison {

@@ -20,7 +20,7 @@ import {
   accessKeyKey,
   accessKeyRange,
 } from '../../../store/catalog/records/access-key.ts';
-import { type GroupPosition, groupCodec, groupKey, groupPositionCodec } from '../../../store/catalog/records/group.ts';
+import { groupCodec, groupKey } from '../../../store/catalog/records/group.ts';
 import { asRead, type Stored, scanRecords, transact, unchanged } from '../../../store/catalog/stored.ts';
 import type { Commit, Expectation, Put } from '../../../store/kv/kv.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
@@ -30,6 +30,7 @@ import { assertGroupChange } from './invariants.ts';
 import { afterMove, afterRestore, type Choice, type MergeReport } from './merge-keys.ts';
 import { copying, type Page, type PageRequest, type SharedKey } from './messages.ts';
 import { idOfCaller } from './pair-keys.ts';
+import { type GroupPosition, groupPositionCodec } from './records.ts';
 import { homeOf, isHome, mergeSites } from './site-list.ts';
 
 /** A page, and a commit, ends when its keys have this size. */

@@ -4,15 +4,9 @@
  * separate stores. The two may call different nodes of this site, so the latest ids are kept in the catalog.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import {
-  type Greeter,
-  type Greeters,
-  greetersCodec,
-  greetersKey,
-  greetersRange,
-} from '../../../store/catalog/records/group.ts';
 import { collectRecords, readRecord } from '../../../store/catalog/stored.ts';
 import type { GroupDependencies } from './dependencies.ts';
+import { type Greeter, type Greeters, greetersCodec, greetersKey, greetersRange } from './records.ts';
 
 type Dependencies = Pick<GroupDependencies, 'kv' | 'clock'>;
 

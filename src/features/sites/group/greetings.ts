@@ -12,7 +12,7 @@ import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../
 import { supportedFormatLevel } from '../../../contracts/storage/format-level.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
 import { raiseFormatLevel, readFormatLevel, readSiteSupport } from '../../../store/catalog/format-level.ts';
-import { type GroupPosition, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
+import { type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
 import type { ForcedOptions } from '../replication.ts';
 import { answerCopy, copyFromHome, takeFromSite } from './copy-group.ts';
@@ -21,6 +21,7 @@ import type { GroupRecords } from './group-records.ts';
 import { includesChange, isOfTerm } from './history.ts';
 import { type Greeting, type GreetingAnswer, greeting, type Page, type PageRequest } from './messages.ts';
 import { idOfCaller } from './pair-keys.ts';
+import type { GroupPosition } from './records.ts';
 import { followRevocations } from './revocations.ts';
 import { isHome, mergeSites, peersOf, withoutSite, withSite } from './site-list.ts';
 import { adoptTerm, isLater, termOf } from './term.ts';

@@ -6,12 +6,9 @@ import { decrypt, encrypt } from '../../../base/encryption/cipher.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { SecretBox } from '../../../store/access/credentials.ts';
 import {
-  type GroupPosition,
   type GroupRecord,
-  type GroupSecrets,
   groupCodec,
   groupKey,
-  groupSecretsCodec,
   groupSecretsLabel as label,
   siteEntryCodec,
 } from '../../../store/catalog/records/group.ts';
@@ -21,6 +18,7 @@ import type { GroupDependencies } from './dependencies.ts';
 import { countChange, readPosition } from './history.ts';
 import { assertGroupChange } from './invariants.ts';
 import type { OpenGroup } from './pair-keys.ts';
+import { type GroupPosition, type GroupSecrets, groupSecretsCodec } from './records.ts';
 import { isHome } from './site-list.ts';
 
 export type GroupState = OpenGroup & { readonly stored: Stored<GroupRecord>; readonly position: Stored<GroupPosition> };

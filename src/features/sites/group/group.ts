@@ -10,7 +10,7 @@ import { type CopysetError, toCopysetError, unlessNotFound } from '../../../base
 import type { BackgroundJob } from '../../../base/jobs/runner.ts';
 import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../../../contracts/admin/group-service.ts';
 import { throwIfUnconfirmed } from '../../../contracts/admin/unconfirmed-sites.ts';
-import { type GroupRecord, type Revocation, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
+import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { answering, type BlockMethod, type GroupView, type PeerMethod } from '../peers.ts';
 import type { AccessKeyComparison } from '../replication.ts';
@@ -32,6 +32,7 @@ import { SiteListener } from './listener.ts';
 import { copying, greeting, handingOver, joining } from './messages.ts';
 import { answerHandOver, noteFormerHome, type TakeOverInput, takeOver } from './move-home.ts';
 import { findCaller, findRoute } from './pair-keys.ts';
+import type { Revocation } from './records.ts';
 import { findUnconfirmed, followRevocations, revokeHere } from './revocations.ts';
 import { forcedOutOf, homeOf, isHome, membersOf, partnerOf, peersOf, removedError } from './site-list.ts';
 import { connectToPeers, type PeerClient } from './wire/connect.ts';

@@ -11,22 +11,20 @@ import { fromUtf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
 import { accessKeyCodec, type KeyStamp } from '../../../store/catalog/records/access-key.ts';
-import {
-  type GroupChange,
-  type GroupPosition,
-  type GroupRecord,
-  groupChangeCodec,
-  groupChangeKey,
-  groupChangeRange,
-  groupCodec,
-  groupKey,
-  groupPositionCodec,
-  groupPositionKey,
-} from '../../../store/catalog/records/group.ts';
+import { type GroupRecord, groupCodec, groupKey } from '../../../store/catalog/records/group.ts';
 import { absent, asRead, collectRecords, maxAttempts, readRecord, type Stored } from '../../../store/catalog/stored.ts';
 import { type Commit, type Kv, type Put, withCommit } from '../../../store/kv/kv.ts';
 import type { GroupDependencies } from './dependencies.ts';
 import { latestStamps } from './merge-keys.ts';
+import {
+  type GroupChange,
+  type GroupPosition,
+  groupChangeCodec,
+  groupChangeKey,
+  groupChangeRange,
+  groupPositionCodec,
+  groupPositionKey,
+} from './records.ts';
 import { isHome, requireHome } from './site-list.ts';
 
 type HistoryDependencies = Pick<GroupDependencies, 'kv' | 'clock' | 'random'>;

@@ -24,13 +24,7 @@ import { listAccessKeys } from '../../../store/catalog/access-keys.ts';
 import { listBuckets } from '../../../store/catalog/buckets.ts';
 import { readSiteSupport, readStore, requireSiteSupport } from '../../../store/catalog/format-level.ts';
 import { withoutPlaceholders } from '../../../store/catalog/placeholders.ts';
-import {
-  groupCodec,
-  groupKey,
-  groupPositionCodec,
-  groupPositionKey,
-  selfOf,
-} from '../../../store/catalog/records/group.ts';
+import { groupCodec, groupKey, selfOf } from '../../../store/catalog/records/group.ts';
 import { storeCodec, storeKey } from '../../../store/catalog/records/store-entry.ts';
 import { absent, unchanged } from '../../../store/catalog/stored.ts';
 import { ask, maxMessageBytes } from '../peers.ts';
@@ -41,6 +35,7 @@ import type { Invitation } from './invitation.ts';
 import type { SiteListener } from './listener.ts';
 import { type JoinRequest, joining, type SharedKey, type Welcome } from './messages.ts';
 import { invitationIdentity } from './pair-keys.ts';
+import { groupPositionCodec, groupPositionKey } from './records.ts';
 import { homeOf, removedError } from './site-list.ts';
 import { connectToPeers } from './wire/connect.ts';
 

@@ -3,9 +3,10 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { type Address, printAddress } from '../../../base/config/value.ts';
-import { selfOf, siteListenerCodec, siteListenerKey, siteListenerRange } from '../../../store/catalog/records/group.ts';
+import { selfOf } from '../../../store/catalog/records/group.ts';
 import { collectRecords } from '../../../store/catalog/stored.ts';
 import type { GroupRecords } from './group-records.ts';
+import { siteListenerCodec, siteListenerKey, siteListenerRange } from './records.ts';
 import { withSite } from './site-list.ts';
 import type { PeerListener } from './wire/listen.ts';
 

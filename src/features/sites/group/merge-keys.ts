@@ -8,8 +8,8 @@
  */
 import { areSameLimits } from '../../../base/teams/team.ts';
 import type { KeyStamp } from '../../../store/catalog/records/access-key.ts';
-import type { GroupPosition } from '../../../store/catalog/records/group.ts';
 import type { SharedKey } from './messages.ts';
+import type { GroupPosition } from './records.ts';
 
 /** Returns the key to store, given this site's and the other site's version of it. Undefined deletes the key. */
 export type Choice = (own: SharedKey | undefined, theirs: SharedKey | undefined) => SharedKey | undefined;

@@ -15,7 +15,8 @@ import {
 import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
 import { maxNodes } from '../../../store/catalog/nodes.ts';
 import { accessKeyCodec } from '../../../store/catalog/records/access-key.ts';
-import { groupChangeCodec, groupPositionCodec, siteEntryCodec } from '../../../store/catalog/records/group.ts';
+import { siteEntryCodec } from '../../../store/catalog/records/group.ts';
+import { groupChangeCodec, groupPositionCodec } from './records.ts';
 
 const texts = listField(textField);
 

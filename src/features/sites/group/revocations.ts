@@ -13,17 +13,11 @@ import { type Clock, deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { changeAccessKey, findAccessKey, removeAccessKey } from '../../../store/catalog/access-keys.ts';
 import { type AccessKeyRecord, accessKeyCodec, accessKeyKey } from '../../../store/catalog/records/access-key.ts';
-import {
-  type GroupPosition,
-  type GroupRecord,
-  groupPositionCodec,
-  type Revocation,
-  type SiteEntry,
-  selfOf,
-} from '../../../store/catalog/records/group.ts';
+import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { asRead, readRecord, transact, unchanged } from '../../../store/catalog/stored.ts';
 import type { GroupRecords } from './group-records.ts';
 import { keyCatalog } from './history.ts';
+import { type GroupPosition, groupPositionCodec, type Revocation } from './records.ts';
 import { isHome, peersOf, removedError } from './site-list.ts';
 
 /** Every answer to a greeting carries them all, and they must fit into one record. */

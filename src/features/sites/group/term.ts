@@ -1,13 +1,14 @@
 /** Compares and adopts terms. move-home.ts describes the protocol. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
-import { type GroupRecord, groupCodec, groupKey, groupPositionCodec } from '../../../store/catalog/records/group.ts';
+import { type GroupRecord, groupCodec, groupKey } from '../../../store/catalog/records/group.ts';
 import { transact, unchanged } from '../../../store/catalog/stored.ts';
 import type { Commit } from '../../../store/kv/kv.ts';
 import type { GroupRecords, GroupState } from './group-records.ts';
 import { countChange } from './history.ts';
 import { assertGroupChange } from './invariants.ts';
 import type { Term } from './messages.ts';
+import { groupPositionCodec } from './records.ts';
 import { homeOf, isHome, mergeSites } from './site-list.ts';
 
 export function termOf(group: GroupRecord): Term {

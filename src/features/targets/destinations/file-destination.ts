@@ -19,7 +19,7 @@ import type { Random } from '../../../base/random.ts';
 import type { Content } from '../../../clients/transfer/copy-version.ts';
 import { isFileName } from '../../../clients/transfer/files.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
-import type { TargetRecord } from '../../../store/catalog/records/target.ts';
+import type { TargetRecord } from '../../../store/catalog/records/attachment.ts';
 import type { Destination, Found, Write } from '../destination.ts';
 import type { FileEntry, Files } from './files.ts';
 

@@ -1,7 +1,7 @@
 /** Selects the driver for the directory or URL of a target. */
 
 import type { Semaphore } from '../../../base/async/semaphore.ts';
-import type { TargetRecord } from '../../../store/catalog/records/target.ts';
+import type { TargetRecord } from '../../../store/catalog/records/attachment.ts';
 import type { TargetDependencies } from '../dependencies.ts';
 import type { Destination } from '../destination.ts';
 import { FileDestination } from './file-destination.ts';

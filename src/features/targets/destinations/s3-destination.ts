@@ -18,7 +18,7 @@ import { unlessMissingOrDenied } from '../../../clients/transfer/uploaded-parts.
 import { privateRoots } from '../../../contracts/hub/layout.ts';
 import { newId, type UploadId } from '../../../contracts/storage/ids.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
-import type { TargetRecord } from '../../../store/catalog/records/target.ts';
+import type { TargetRecord } from '../../../store/catalog/records/attachment.ts';
 import { uploadKey } from '../../../store/catalog/records/upload.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';
 import type { TargetDependencies } from '../dependencies.ts';

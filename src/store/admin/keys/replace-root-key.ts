@@ -12,7 +12,7 @@ import { SecretBox } from '../../access/credentials.ts';
 import { beginReplacement, readReplacedKeyIds, readReplacement, rootKeyIdOf } from '../../access/data-key.ts';
 import { listAccessKeys } from '../../catalog/access-keys.ts';
 import { readSiteState } from '../../catalog/nodes.ts';
-import { allEdges, edgeCodec } from '../../catalog/records/edge.ts';
+import { allEdges, edgeCodec } from '../../catalog/records/attachment.ts';
 import { collectRecords } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { newAccessKey } from '../../startup/directory/root-key.ts';

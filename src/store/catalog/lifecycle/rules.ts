@@ -80,10 +80,6 @@ export function isActive({ isEnabled, unknownFields }: LifecycleRule): boolean {
   return isEnabled && unknownFields === undefined;
 }
 
-export function withRulesDisabled(lifecycle: Lifecycle): Lifecycle {
-  return { ...lifecycle, rules: lifecycle.rules.map((rule) => ({ ...rule, isEnabled: false })) };
-}
-
 /** Returns a configuration whose only rule removes everything after this many days. */
 export function expiringAfter(days: number): Lifecycle {
   const ages = { expireAfterDays: days, noncurrentDays: days, abortUploadsAfterDays: days };

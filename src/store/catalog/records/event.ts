@@ -1,4 +1,7 @@
-/** The events that wait for a webhook, and what is known about each webhook's queue. */
+/**
+ * The record of an event that waits for a webhook. The commit of a change writes it (../events.ts), and features/events
+ * delivers and deletes it.
+ */
 import { textField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
@@ -41,26 +44,3 @@ export function eventsOfTeam({ webhook, team }: TeamEvents) {
 }
 
 export const allEvents = rangeOf('event');
-
-const queueFields = {
-  webhook: required(1, textField),
-  /** The number of waiting events when they were last counted. */
-  waiting: required(2, uintField),
-  /** Why the last attempt to deliver an event has failed. */
-  error: optional(3, textField),
-  /** The number of events that were ever dropped, and when that last happened. */
-  dropped: optional(4, uintField),
-  droppedAtMs: optional(5, uintField),
-  /** The times of the first and the last event that were dropped in the latest outage. */
-  gapFromMs: optional(6, uintField),
-  gapToMs: optional(7, uintField),
-};
-
-export type EventQueueRecord = RecordOf<typeof queueFields>;
-export const eventQueueCodec = defineRecord('event queue', 1, queueFields);
-
-export function eventQueueKey(webhook: string): Uint8Array {
-  return keyOf('eventQueue', textKey(webhook));
-}
-
-export const allEventQueues = rangeOf('eventQueue');

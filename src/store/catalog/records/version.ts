@@ -126,6 +126,10 @@ export type Content = {
   readonly manifestDepth?: number | undefined;
 };
 
+export function hasNoBlocks({ blocks, manifest }: Content): boolean {
+  return blocks.length === 0 && manifest === undefined;
+}
+
 export function haveSameBlocks(left: Content, right: Content): boolean {
   const describe = ({ classId, blocks, manifest }: Content) => [
     classId,

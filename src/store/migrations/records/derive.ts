@@ -11,10 +11,15 @@ import type { RecordCodec } from '../../catalog/codec/record.ts';
 import { grantorOf, validityIn } from '../../catalog/lock-tokens.ts';
 import { finishPendingQuota } from '../../catalog/quotas.ts';
 import { appLockCodec, appLocksIn } from '../../catalog/records/app-lock.ts';
-import { allAttachments, attachmentCodec } from '../../catalog/records/attachment.ts';
+import {
+  allAttachments,
+  allEdges,
+  attachmentCodec,
+  type EdgeRecord,
+  edgeCodec,
+} from '../../catalog/records/attachment.ts';
 import { type BucketRecord, bucketCodec, bucketRange } from '../../catalog/records/bucket.ts';
 import { bucketCountCodec, bucketCountKey } from '../../catalog/records/bucket-count.ts';
-import { allEdges, type EdgeRecord, edgeCodec } from '../../catalog/records/edge.ts';
 import { groupCodec, groupKey, selfOf } from '../../catalog/records/group.ts';
 import { allTallies, keptIn, recordBytesOf, type Tally, tallyCodec } from '../../catalog/records/kept.ts';
 import { stampBoundCodec, stampBoundKey } from '../../catalog/records/stamp-bound.ts';

@@ -14,7 +14,16 @@ import { catalogCopyCodec } from '../../../features/backup/catalog-copy/copy-rec
 import { repositoryCodec } from '../../../features/backup/repository-record.ts';
 import { backupRunCodec, storeRestoreCodec } from '../../../features/backup/service/run-records.ts';
 import { memberCodec } from '../../../features/edge/site/member-records.ts';
+import { edgeReportCodec } from '../../../features/edge/site/reports.ts';
+import { eventQueueCodec } from '../../../features/events/queue-record.ts';
 import { verificationCodec } from '../../../features/sites/admin/verify/record.ts';
+import {
+  greetersCodec,
+  groupChangeCodec,
+  groupPositionCodec,
+  siteListenerCodec,
+} from '../../../features/sites/group/records.ts';
+import { copyCodec, retryCodec, targetProgressCodec } from '../../../features/targets/records.ts';
 import { findBucket } from '../../catalog/buckets.ts';
 import { patternOf } from '../../catalog/checkpoints.ts';
 import type { RecordDecoder } from '../../catalog/codec/record.ts';
@@ -22,7 +31,7 @@ import { isInForce } from '../../catalog/fences.ts';
 import { quotaUsage } from '../../catalog/quotas.ts';
 import { accessKeyCodec } from '../../catalog/records/access-key.ts';
 import { allAppLocks, appLockCodec, lockLedgerCodec } from '../../catalog/records/app-lock.ts';
-import { allAttachments, attachmentCodec } from '../../catalog/records/attachment.ts';
+import { allAttachments, allEdges, attachmentCodec, edgeCodec, targetCodec } from '../../catalog/records/attachment.ts';
 import { bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
 import { bucketChangesCodec } from '../../catalog/records/bucket-changes.ts';
 import { allBucketCounts, bucketCountCodec } from '../../catalog/records/bucket-count.ts';
@@ -30,18 +39,11 @@ import { logBatchCodec, logHeadCodec } from '../../catalog/records/bucket-log.ts
 import { damageCodec } from '../../catalog/records/damage.ts';
 import { dataKeyCodec } from '../../catalog/records/data-key.ts';
 import { dateCodec } from '../../catalog/records/date.ts';
-import { allEdges, edgeCodec, edgeReportCodec } from '../../catalog/records/edge.ts';
 import { usedKeysCodec } from '../../catalog/records/encryption.ts';
 import { endedTokensCodec } from '../../catalog/records/ended-tokens.ts';
-import { eventCodec, eventKey, eventQueueCodec } from '../../catalog/records/event.ts';
+import { eventCodec, eventKey } from '../../catalog/records/event.ts';
 import { finishedUploadCodec } from '../../catalog/records/finished-upload.ts';
-import {
-  greetersCodec,
-  groupChangeCodec,
-  groupCodec,
-  groupPositionCodec,
-  siteListenerCodec,
-} from '../../catalog/records/group.ts';
+import { groupCodec } from '../../catalog/records/group.ts';
 import { growthCodec } from '../../catalog/records/growth.ts';
 import { markCodec } from '../../catalog/records/history-mark.ts';
 import { allKept, allTallies, recordBytesOf, tallyCodec } from '../../catalog/records/kept.ts';
@@ -54,7 +56,6 @@ import { repairCodec } from '../../catalog/records/repair-entry.ts';
 import { slicesCodec } from '../../catalog/records/slices.ts';
 import { allStampBounds, stampBoundCodec, stampBoundKey } from '../../catalog/records/stamp-bound.ts';
 import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
-import { copyCodec, retryCodec, targetCodec, targetProgressCodec } from '../../catalog/records/target.ts';
 import { tombstoneCodec } from '../../catalog/records/tombstone.ts';
 import { trashCodec } from '../../catalog/records/trash.ts';
 import { uploadCodec } from '../../catalog/records/upload.ts';

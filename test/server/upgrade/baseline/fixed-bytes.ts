@@ -9,11 +9,26 @@ import { repositoryKey } from '../../../../src/features/backup/repository-record
 import { backupRunKey, storeRestoreKey } from '../../../../src/features/backup/service/run-records.ts';
 import { checkpointPassKey } from '../../../../src/features/checkpoints/records.ts';
 import { memberKey } from '../../../../src/features/edge/site/member-records.ts';
+import { eventQueueKey } from '../../../../src/features/events/queue-record.ts';
 import { verificationKey } from '../../../../src/features/sites/admin/verify/record.ts';
+import {
+  greetersKey,
+  groupChangeKey,
+  groupPositionKey,
+  siteListenerKey,
+} from '../../../../src/features/sites/group/records.ts';
+import { copyKey, retryKey, targetProgressKey } from '../../../../src/features/targets/records.ts';
 import { keyOf, type RecordKind } from '../../../../src/store/catalog/codec/keys.ts';
 import { accessKeyKey } from '../../../../src/store/catalog/records/access-key.ts';
 import { appLockKey, lockLedgerKey } from '../../../../src/store/catalog/records/app-lock.ts';
-import { attachmentKey } from '../../../../src/store/catalog/records/attachment.ts';
+import {
+  additionKey,
+  attachmentKey,
+  edgeKey,
+  edgeReportKey,
+  targetKey,
+  targetRunKey,
+} from '../../../../src/store/catalog/records/attachment.ts';
 import { bucketKey } from '../../../../src/store/catalog/records/bucket.ts';
 import { bucketChangesKey } from '../../../../src/store/catalog/records/bucket-changes.ts';
 import { bucketCountKey } from '../../../../src/store/catalog/records/bucket-count.ts';
@@ -22,18 +37,11 @@ import { contentCountKey } from '../../../../src/store/catalog/records/content-c
 import { damageKey } from '../../../../src/store/catalog/records/damage.ts';
 import { dataKeyKey } from '../../../../src/store/catalog/records/data-key.ts';
 import { dateKey } from '../../../../src/store/catalog/records/date.ts';
-import { additionKey, edgeKey, edgeReportKey } from '../../../../src/store/catalog/records/edge.ts';
 import { usedKeysKey } from '../../../../src/store/catalog/records/encryption.ts';
 import { endedTokensKey } from '../../../../src/store/catalog/records/ended-tokens.ts';
-import { eventKey, eventQueueKey } from '../../../../src/store/catalog/records/event.ts';
+import { eventKey } from '../../../../src/store/catalog/records/event.ts';
 import { finishedUploadKey } from '../../../../src/store/catalog/records/finished-upload.ts';
-import {
-  greetersKey,
-  groupChangeKey,
-  groupKey,
-  groupPositionKey,
-  siteListenerKey,
-} from '../../../../src/store/catalog/records/group.ts';
+import { groupKey } from '../../../../src/store/catalog/records/group.ts';
 import { growthKey } from '../../../../src/store/catalog/records/growth.ts';
 import {
   claimKey,
@@ -63,13 +71,6 @@ import { repairKey } from '../../../../src/store/catalog/records/repair-entry.ts
 import { slicesKey } from '../../../../src/store/catalog/records/slices.ts';
 import { stampBoundKey } from '../../../../src/store/catalog/records/stamp-bound.ts';
 import { storeKey } from '../../../../src/store/catalog/records/store-entry.ts';
-import {
-  copyKey,
-  retryKey,
-  targetKey,
-  targetProgressKey,
-  targetRunKey,
-} from '../../../../src/store/catalog/records/target.ts';
 import { tombstoneKey } from '../../../../src/store/catalog/records/tombstone.ts';
 import { trashKey } from '../../../../src/store/catalog/records/trash.ts';
 import { uploadKey } from '../../../../src/store/catalog/records/upload.ts';

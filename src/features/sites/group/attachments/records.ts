@@ -9,13 +9,20 @@ import type { Clock } from '../../../../base/clock.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import {
   type AttachmentRecord,
+  additionKey,
   allAttachments,
+  allEdges,
+  allTargets,
   attachmentCodec,
   attachmentKey,
+  edgeCodec,
+  edgeKey,
+  edgeReportKey,
+  targetCodec,
+  targetKey,
+  targetRunKey,
 } from '../../../../store/catalog/records/attachment.ts';
-import { additionKey, allEdges, edgeCodec, edgeKey, edgeReportKey } from '../../../../store/catalog/records/edge.ts';
 import { type GroupRecord, groupCodec, groupKey } from '../../../../store/catalog/records/group.ts';
-import { allTargets, targetCodec, targetKey, targetRunKey } from '../../../../store/catalog/records/target.ts';
 import {
   absent,
   asRead,

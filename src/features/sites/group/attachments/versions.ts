@@ -1,9 +1,13 @@
 /** Pure functions that make new versions of an attachment's record, and decide which of two versions counts. */
 import { assert } from '../../../../base/assert.ts';
 import { equalBytes } from '../../../../base/bytes.ts';
-import { type AttachmentRecord, attachmentCodec } from '../../../../store/catalog/records/attachment.ts';
-import type { EdgeRecord } from '../../../../store/catalog/records/edge.ts';
-import { firstIdOf, type TargetRecord } from '../../../../store/catalog/records/target.ts';
+import {
+  type AttachmentRecord,
+  attachmentCodec,
+  type EdgeRecord,
+  firstIdOf,
+  type TargetRecord,
+} from '../../../../store/catalog/records/attachment.ts';
 
 /** The record with which this site copies to a target or serves an edge. */
 export type Definition =

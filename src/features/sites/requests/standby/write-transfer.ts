@@ -5,7 +5,7 @@
 import { type CallOptions, LinkedAbort, raceAbort } from '../../../../base/async/abort.ts';
 import { MiB } from '../../../../base/units.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
-import { hasNoBlocks } from '../../../../store/catalog/early-parts.ts';
+import { hasNoBlocks } from '../../../../store/catalog/records/version.ts';
 import type { PendingBlock, SizedContent, StandbyTransfer } from '../../../../store/object/standby-transfer.ts';
 import type { ObjectPath } from '../../../../store/object/store.ts';
 import { dataOf } from '../../protocol/data-messages.ts';

@@ -1,44 +1,11 @@
-/** The records of foreign targets. src/features/targets explains how they are used. */
-
-import type { CallOptions } from '../../../base/async/abort.ts';
-import type { BucketId } from '../../../contracts/storage/ids.ts';
-import { enumField, flagField, idField, listField, textField, uintField } from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
-
-const targetFields = {
-  /** A target gets a new id whenever it moves to another site. */
-  id: required(1, idField<string>()),
-  name: required(2, textField),
-  bucket: required(3, textField),
-  bucketId: required(4, idField<BucketId>()),
-  prefix: required(5, textField),
-  /** A directory or a URL. It names the file with the credentials, and contains no secret. */
-  url: required(6, textField),
-  deletes: required(7, flagField),
-  overwrites: required(8, flagField),
-  /** How many scans operators have asked for. */
-  scans: required(9, uintField),
-  bytesPerSecond: optional(10, uintField),
-  /** The next two fields are set once the target has moved. The list has only the latest ids. */
-  firstId: optional(11, idField<string>()),
-  formerIds: optional(12, listField(idField<string>())),
-  /** What the copies of encrypted objects are. Without this field they are plain text, which nobody has accepted. */
-  encrypted: optional(13, enumField(['encrypted', 'plain-text'])),
-};
-
-export type TargetRecord = RecordOf<typeof targetFields>;
-export const targetCodec = defineRecord('target', 1, targetFields);
-export const allTargets = rangeOf('target', textKey('n'));
-
-/** Returns the id by which all sites know the target. */
-export function firstIdOf({ id, firstId = id }: TargetRecord): string {
-  return firstId;
-}
-
-export function targetKey(name: string): Uint8Array {
-  return keyOf('target', textKey('n'), textKey(name));
-}
+/**
+ * The state of each target: how far its copy has come, what it has under each key, and which keys must be compared
+ * again.
+ */
+import { enumField, flagField, listField, textField, uintField } from '../../store/catalog/codec/fields.ts';
+import { idKey, rangeOf, textKey } from '../../store/catalog/codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../../store/catalog/codec/record.ts';
+import { stateOfTarget } from '../../store/catalog/records/attachment.ts';
 
 /** All other records begin with the id of their target. */
 export const allTargetStates = rangeOf('target', textKey('s'));
@@ -49,15 +16,6 @@ export function statesOfTarget(id: string) {
 
 export function targetOfState(key: Uint8Array): string {
   return Buffer.from(key.subarray(2, 10)).toString('hex');
-}
-
-function stateRange(id: string, kind: string, key = '') {
-  return rangeOf('target', textKey('s'), idKey(id), textKey(kind), textKey(key));
-}
-
-/** The value is a random token. Every commit of a run expects its own token, so only the newest run can commit. */
-export function targetRunKey(id: string): Uint8Array {
-  return stateRange(id, 't').from;
 }
 
 const progressFields = {
@@ -86,7 +44,7 @@ export type TargetProgress = RecordOf<typeof progressFields>;
 export const targetProgressCodec = defineRecord('progress of a target', 1, progressFields);
 
 export function targetProgressKey(id: string): Uint8Array {
-  return stateRange(id, 'p').from;
+  return stateOfTarget(id, 'p').from;
 }
 
 const copyFields = {
@@ -108,11 +66,11 @@ export type CopyRecord = RecordOf<typeof copyFields>;
 export const copyCodec = defineRecord('copy at a target', 1, copyFields);
 
 export function copyKey(id: string, key: string): Uint8Array {
-  return stateRange(id, 'c', key).from;
+  return stateOfTarget(id, 'c', key).from;
 }
 
 export function copiesAt(id: string) {
-  return stateRange(id, 'c');
+  return stateOfTarget(id, 'c');
 }
 
 const retryFields = {
@@ -134,19 +92,9 @@ export type RetryRecord = RecordOf<typeof retryFields>;
 export const retryCodec = defineRecord('retry at a target', 1, retryFields);
 
 export function retryKey(id: string, key: string): Uint8Array {
-  return stateRange(id, 'r', key).from;
+  return stateOfTarget(id, 'r', key).from;
 }
 
 export function retriesAt(id: string) {
-  return stateRange(id, 'r');
+  return stateOfTarget(id, 'r');
 }
-
-/** What the `targets` module does for a target that comes from another site. Both calls reject with the obstacle. */
-export type TargetChecks = {
-  /**
-   * Checks that this site reaches the target's destination, and that no other target is in the way. It writes nothing.
-   */
-  check(target: TargetRecord, options: CallOptions): Promise<void>;
-  /** Prepares the destination for the target's new id, which also shows that this site may write there. */
-  prepare(target: TargetRecord, options: CallOptions): Promise<void>;
-};
