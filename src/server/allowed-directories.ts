@@ -14,8 +14,8 @@ import { isUrl } from '../contracts/storage/volume-location.ts';
 import { allTargets, targetCodec } from '../store/catalog/records/attachment.ts';
 import { collectRecords } from '../store/catalog/stored.ts';
 import { pathsOf } from '../store/startup/directory/open-directory.ts';
-import { localPathsOf } from '../store/startup/local-paths.ts';
 import type { Storage } from '../store/startup/storage.ts';
+import { localPathsOf } from './local-paths.ts';
 import type { ServerOptions } from './running-server.ts';
 
 export type PlaceSettings = Pick<ServerOptions, 'allowedDirectories' | 'volumes' | 'backupUrl'>;

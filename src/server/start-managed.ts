@@ -16,12 +16,12 @@ import { watchDisk } from '../store/managed-etcd/members/slow-disk.ts';
 import { watchSpaceAlarm } from '../store/managed-etcd/members/space-alarm.ts';
 import { startFencing } from '../store/managed-etcd/recovery/fencing.ts';
 import { answerRecoveries, type CopyReader } from '../store/managed-etcd/recovery/participant.ts';
+import { keepSiteCertificate } from '../store/managed-etcd/site-certificate.ts';
 import { keyOfDirectory } from '../store/startup/directory/root-key.ts';
 import { readSiteFile } from '../store/startup/site/site-file.ts';
 import { loadSiteKey } from '../store/startup/site/site-key.ts';
 import { outputTo } from './monitoring/log-output.ts';
 import type { ServerOptions } from './running-server.ts';
-import { keepSiteCertificate } from './site-certificate.ts';
 
 /** Does not wait for a quorum. Close `stack` after the store has stopped. */
 export async function startManagedNode(stack: AsyncDisposableStack, options: ServerOptions): Promise<ManagedNode> {

@@ -9,6 +9,7 @@ import { systemClock } from '../../base/clock.ts';
 import { type Address, managedCatalog } from '../../base/config/value.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BackgroundJob, JobRunner } from '../../base/jobs/runner.ts';
+import { isWildcard, ownHost } from '../../base/net/own-address.ts';
 import { dayMs, GiB, hourMs, KiB, MiB } from '../../base/units.ts';
 import type { ConflictService } from '../../contracts/admin/conflict-service.ts';
 import type { GroupService } from '../../contracts/admin/group-service.ts';
@@ -16,7 +17,6 @@ import type { ReplicationService } from '../../contracts/admin/replication-servi
 import type { Feature, Host } from '../../store/admin/feature.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplicated, isWriter } from '../../store/catalog/replicated.ts';
-import { isWildcard, ownHost } from '../../store/cluster/node-address.ts';
 import { findDoubtful } from '../../store/maintenance/check-contents.ts';
 import type { LossSearch } from '../../store/maintenance/loss-search.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';

@@ -10,6 +10,7 @@ import { type BlockEncryption, encryptsBlocks } from '../../base/config/node-opt
 import { type Address, address as addressType, managedCatalog } from '../../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
+import { addressesInUrl, isWildcard, ownHost } from '../../base/net/own-address.ts';
 import type { Counter } from '../../base/observe/metrics/metrics.ts';
 import { supportedFormatLevel } from '../../contracts/storage/format-level.ts';
 import { newId, type ProcessId } from '../../contracts/storage/ids.ts';
@@ -36,7 +37,6 @@ import { Cluster } from './cluster.ts';
 import { type ClusterKeys, openClusterKeys } from './cluster-secret.ts';
 import { type JoinedNode, joinCluster } from './join.ts';
 import { defaultNodeLostAfterMs } from './lost-nodes.ts';
-import { addressesInUrl, isWildcard, ownHost } from './node-address.ts';
 
 /** The options of a server that matter only if its catalog is shared. */
 export type NodeSettings = NodeLabels & {

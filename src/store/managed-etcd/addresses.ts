@@ -4,10 +4,10 @@ import { once } from 'node:events';
 import { createServer, isIPv6 } from 'node:net';
 import { type Address, address } from '../../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { isWildcard, machineAddresses, ownHost } from '../../base/net/own-address.ts';
 import { systemRandom } from '../../base/random.ts';
 import { isLoopback } from '../../contracts/admin/wire.ts';
 import type { NodeAddresses } from '../catalog/records/site.ts';
-import { isWildcard, machineAddresses, ownHost } from '../cluster/node-address.ts';
 import type { NodeSettings } from '../cluster/open-node.ts';
 
 export type AddressSettings = Pick<NodeSettings, 'nodeListen' | 'nodeAddress'> & { readonly listen: Address };

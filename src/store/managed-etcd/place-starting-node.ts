@@ -3,9 +3,9 @@
  * node must not take that for a move: it would keep the wrong address, and after a power cut all nodes would do so.
  */
 import { CopysetError } from '../../base/errors.ts';
+import { isWildcard, resolveHost } from '../../base/net/own-address.ts';
 import { movedNodesAdvice } from '../../contracts/admin/managed-members.ts';
 import type { NodeAddresses } from '../catalog/records/site.ts';
-import { isWildcard, resolveHost } from '../cluster/node-address.ts';
 import { type AddressSettings, checkPortIsFree, type NodePlace, parseAddress, placeNode } from './addresses.ts';
 import { blockedPorts } from './admission/port-checks.ts';
 

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { fromUtf8 } from '../../../base/bytes.ts';
 import { address } from '../../../base/config/value.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { resolveHost } from '../../cluster/node-address.ts';
+import { resolveHost } from '../../../base/net/own-address.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile } from '../../disk/whole-file.ts';
 import { replacePrivateFile } from '../../startup/secret-files.ts';

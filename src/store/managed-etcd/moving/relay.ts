@@ -13,7 +13,6 @@ import { throwIfBug } from '../../../base/errors.ts';
 import { type PendingConnection, PendingConnections } from '../../../base/net/pending-connections.ts';
 import { isLoopback } from '../../../contracts/admin/wire.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';
-import { isWildcard } from '../../cluster/node-address.ts';
 import type { SiteFile } from '../../startup/site/site-file.ts';
 import { checkPortIsFree, parseAddress } from '../addresses.ts';
 import type { EtcdRun } from '../etcd-process.ts';

@@ -4,9 +4,9 @@ import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
 import { isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { settlesWithin, systemClock } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
-import { hostOf } from '../kv/members.ts';
+import { hostOf } from '../../store/kv/members.ts';
+import { settlesWithin, systemClock } from '../clock.ts';
+import { getOrCreate } from '../collections/memoize.ts';
 
 const wildcards: readonly string[] = ['0.0.0.0', '::'];
 

@@ -1,9 +1,9 @@
 /** Finds the files of this machine that the location of a volume, a target or a repository names. */
 
-import { CopysetError } from '../../base/errors.ts';
-import { parseS3Url } from '../../clients/s3/location.ts';
-import { isHdfsLocation, parseHdfsLocation } from '../../clients/webhdfs/location.ts';
-import { isUrl } from '../../contracts/storage/volume-location.ts';
+import { CopysetError } from '../base/errors.ts';
+import { parseS3Url } from '../clients/s3/location.ts';
+import { isHdfsLocation, parseHdfsLocation } from '../clients/webhdfs/location.ts';
+import { isUrl } from '../contracts/storage/volume-location.ts';
 
 /** Returns the paths on this machine that a directory or URL makes the server open. */
 export function localPathsOf(location: string): string[] {

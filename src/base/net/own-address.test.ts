@@ -1,6 +1,6 @@
 import { networkInterfaces } from 'node:os';
 import { expect, test } from 'vitest';
-import { ownHost } from './node-address.ts';
+import { ownHost } from './own-address.ts';
 
 const localCatalog = 'postgres://copyset@127.0.0.1:6432/copyset';
 const addresses = Object.values(networkInterfaces()).flatMap((each) => each ?? []);

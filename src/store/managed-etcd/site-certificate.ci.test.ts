@@ -3,10 +3,10 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { type Clock, systemClock } from '../base/clock.ts';
-import { JobRunner } from '../base/jobs/runner.ts';
-import { silentLog } from '../base/observe/log.ts';
-import { dayMs } from '../base/units.ts';
+import { type Clock, systemClock } from '../../base/clock.ts';
+import { JobRunner } from '../../base/jobs/runner.ts';
+import { silentLog } from '../../base/observe/log.ts';
+import { dayMs } from '../../base/units.ts';
 import { keepSiteCertificate } from './site-certificate.ts';
 
 test('the certificate is for servers only, follows the clock in both directions, and is repaired', async () => {
