@@ -4,6 +4,7 @@
  */
 import type { RequireAllowedPaths } from '../api/admin/authorize.ts';
 import { type CallOptions, raceAbort } from '../base/async/abort.ts';
+import { pathsOf } from '../base/config/initial-volumes.ts';
 import { keyOf, options as table } from '../base/config/options.ts';
 import { isInside, withoutLinks } from '../base/config/real-path.ts';
 import { type ServerValues, serverOptionNames } from '../base/config/server-values.ts';
@@ -13,7 +14,6 @@ import type { OperationName } from '../contracts/admin/operations.ts';
 import { isUrl } from '../contracts/storage/volume-location.ts';
 import { allTargets, targetCodec } from '../store/catalog/records/attachment.ts';
 import { collectRecords } from '../store/catalog/stored.ts';
-import { pathsOf } from '../store/startup/directory/open-directory.ts';
 import type { Storage } from '../store/startup/storage.ts';
 import { localPathsOf } from './local-paths.ts';
 import type { ServerOptions } from './running-server.ts';

@@ -18,6 +18,8 @@ import type { SiteSettings } from '../features/sites/start.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
 import type { NodeSettings } from '../store/cluster/open-node.ts';
 import type { ManagedNode } from '../store/managed-etcd/managed-node.ts';
+import type { SiteTls } from '../store/managed-etcd/site-certificate.ts';
+import type { PeerSettings } from '../store/managed-etcd/start-node.ts';
 import type { KeySettings } from './connect-keys.ts';
 import type { LastingParts } from './lasting-parts.ts';
 
@@ -26,18 +28,6 @@ export type ListenAddress = { readonly host: string; readonly port: number };
 export type ServerOptions = OwnOptions & NodeSettings & KeySettings & BackendSettings & FeatureSettings;
 
 type FeatureSettings = SiteSettings & BackupSettings & CatalogCopySettings & EventSettings & HubSettings;
-
-/** With these, a node founds or joins its site by itself. `peers` and `self` have the form `host:port`. */
-export type PeerSettings = {
-  readonly peers: readonly string[];
-  readonly self: string;
-  readonly siteKey: string;
-  /** The root key of a new site. Unlike `rootKey`, it does not override the one in the data directory. */
-  readonly firstRootKey?: AccessKey | undefined;
-};
-
-/** `path` is the file for the certificate and its key. It is valid for `names`, and for the machine's own ones. */
-export type SiteTls = { readonly path: string; readonly names: readonly string[] };
 
 type OwnOptions = {
   /** Absolute path of the data directory. */

@@ -2,7 +2,7 @@ import { hostname } from 'node:os';
 import { parseLifecycleRules } from '../api/s3/lifecycle.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { type Clock, steadyClock, systemClock } from '../base/clock.ts';
-import { placesOf } from '../base/config/initial-volumes.ts';
+import { pathsOf, placesOf } from '../base/config/initial-volumes.ts';
 import { comparedSettings } from '../base/config/site-settings.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { blake3Engine } from '../base/hash/hash.ts';
@@ -54,7 +54,7 @@ import { bucketDefaultsOf, lastingCopies } from '../store/startup/bucket-default
 import { observeTiers, openCacheTiers, readCounter } from '../store/startup/cache-tiers.ts';
 import { identifyHolder } from '../store/startup/directory/holder.ts';
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
-import { pathsOf, refuseOtherFormat } from '../store/startup/directory/open-directory.ts';
+import { refuseOtherFormat } from '../store/startup/directory/open-directory.ts';
 import { beginRun, endRun } from '../store/startup/directory/run.ts';
 import { hasStoreFile } from '../store/startup/directory/store-file.ts';
 import { systemDiskGauge } from '../store/startup/directory/system-disk.ts';

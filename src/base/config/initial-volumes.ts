@@ -1,6 +1,6 @@
 /** The `volumes` option: how many volumes to create in the data directory, or a list of paths. */
 
-import { isUrl } from '../../contracts/storage/volume-location.ts';
+import { absoluteLocation, isUrl } from '../../contracts/storage/volume-location.ts';
 import { domain, integer, path, splitList, storageKind, type ValueType, volumeWeight as weight } from './value.ts';
 
 /**
@@ -20,6 +20,11 @@ export type InitialVolumes = number | readonly VolumeSpec[];
 /** The volumes that the option lists one by one. */
 export function placesOf(volumes: InitialVolumes): readonly VolumeSpec[] {
   return typeof volumes === 'number' ? [] : volumes;
+}
+
+/** The absolute paths and URLs that the configuration lists. */
+export function pathsOf(volumes: InitialVolumes): string[] {
+  return typeof volumes === 'number' ? [] : volumes.map(({ path }) => absoluteLocation(path));
 }
 
 const maxVolumes = 256;

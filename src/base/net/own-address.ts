@@ -4,7 +4,6 @@ import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
 import { isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { hostOf } from '../../store/kv/members.ts';
 import { settlesWithin, systemClock } from '../clock.ts';
 import { getOrCreate } from '../collections/memoize.ts';
 
@@ -77,4 +76,9 @@ export async function resolveHost(host: string): Promise<string[]> {
       .finally(() => lookups.delete(host));
   const addresses = getOrCreate(lookups, host, start);
   return (await settlesWithin(addresses, lookupTimeoutMs, { clock: systemClock })) ? addresses : [];
+}
+
+/** Returns the host of `host:port` or `[host]:port`. */
+export function hostOf(address: string): string {
+  return address.replace(/:\d+$/, '').replace(/^\[|\]$/g, '');
 }

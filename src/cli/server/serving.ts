@@ -97,16 +97,14 @@ async function startManaged(
   options: ServerOptions,
 ): Promise<Pick<ServerOptions, 'managed' | 'outerRunner'>> {
   if (options.catalog !== managedCatalog && options.siteTls === undefined) return {};
-  const { startFormerNode, startManagedNode } = await import('../../server/start-managed.ts');
-  if (options.catalog !== managedCatalog) return { outerRunner: await startFormerNode(stack, options) };
-  const managed = await startManagedNode(stack, options);
-  return { managed, outerRunner: managed.runner };
+  const { startOuterNode } = await import('../../server/start-managed.ts');
+  return startOuterNode(stack, options);
 }
 
 async function withPeers(options: ServerOptions, signal: AbortSignal): Promise<ServerOptions> {
   if (options.peerSettings === undefined) return options;
-  const { enterSite } = await import('../../server/enter-site.ts');
-  return enterSite(options, options.peerSettings, { signal });
+  const { findPeers } = await import('../../server/start-managed.ts');
+  return findPeers(options, options.peerSettings, { signal });
 }
 
 /** Waits for the server to start. Returns undefined if a stop signal interrupted the start. */

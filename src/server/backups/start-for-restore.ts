@@ -6,6 +6,7 @@
 
 import { join } from 'node:path';
 import { utf8 } from '../../base/bytes.ts';
+import { pathsOf } from '../../base/config/initial-volumes.ts';
 import { type Defaults, resolveOptions } from '../../base/config/resolve.ts';
 import { serverOptionNames } from '../../base/config/server-values.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -21,7 +22,6 @@ import { replaceFile } from '../../store/disk/whole-file.ts';
 import { openCatalogAt, withoutSecrets } from '../../store/startup/catalog/catalog-url.ts';
 import { refuseOtherFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { makeDirectory } from '../../store/startup/directory/make-directory.ts';
-import { pathsOf } from '../../store/startup/directory/open-directory.ts';
 import { readStoreFile } from '../../store/startup/directory/store-file.ts';
 import { identify } from '../../store/startup/volumes/volumes.ts';
 import type { RunningServer, ServerOptions } from '../running-server.ts';

@@ -43,11 +43,6 @@ export type DatabaseMembers = {
   };
 };
 
-/** Returns the host of `host:port` or `[host]:port`. */
-export function hostOf(address: string): string {
-  return address.replace(/:\d+$/, '').replace(/^\[|\]$/g, '');
-}
-
 /**
  * When etcd's leader dies, the calls that were sent to it hang. This timeout is half of the catalog's lease
  * (catalog/lease.ts), which leaves enough time to renew the lease through the next leader.

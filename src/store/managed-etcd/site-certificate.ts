@@ -12,7 +12,6 @@ import { type Clock, systemClock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { isWildcard, machineAddresses } from '../../base/net/own-address.ts';
 import { dayMs } from '../../base/units.ts';
-import type { SiteTls } from '../../server/running-server.ts';
 import { makeDirectory } from '../startup/directory/make-directory.ts';
 import { replacePrivateFile } from '../startup/secret-files.ts';
 import { authorityPem, serverCertificate } from '../startup/site/authority.ts';
@@ -21,6 +20,9 @@ import type { ManagedNode } from './managed-node.ts';
 
 const validMs = 90 * dayMs;
 const pauseMs = 5_000;
+
+/** `path` is the file for the certificate and its key. It is valid for `names`, and for the machine's own ones. */
+export type SiteTls = { readonly path: string; readonly names: readonly string[] };
 
 type Signer = Pick<ManagedNode, 'stack' | 'siteKey' | 'runner'> & { readonly self: { readonly address: string } };
 

@@ -9,7 +9,7 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { retry } from '../../base/async/retry.ts';
-import { type InitialVolumes, placesOf } from '../../base/config/initial-volumes.ts';
+import { type InitialVolumes, pathsOf, placesOf } from '../../base/config/initial-volumes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { isUrl } from '../../contracts/storage/volume-location.ts';
@@ -20,13 +20,7 @@ import { collectRecords, readRecord } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import { changeManyVolumes } from '../replica/change-volumes.ts';
 import { usualCopies } from '../replica/core/default-copies.ts';
-import {
-  type DirectoryOptions,
-  joinStore,
-  makeFirstVolumes,
-  pathsOf,
-  readStoreDirectory,
-} from './directory/open-directory.ts';
+import { type DirectoryOptions, joinStore, makeFirstVolumes, readStoreDirectory } from './directory/open-directory.ts';
 import type { StoreDirectory } from './directory/store-directory.ts';
 import { onTheirDisks, refuseUnbalanced, type SitePlace } from './failure-domain.ts';
 import {

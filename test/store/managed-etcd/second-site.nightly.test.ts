@@ -5,13 +5,12 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { silentAudit } from '../../../src/base/observe/audit.ts';
 import { silentLog } from '../../../src/base/observe/log.ts';
-import type { ServerOptions } from '../../../src/server/running-server.ts';
-import { startFormerNode } from '../../../src/server/start-managed.ts';
 import { openOsDisk } from '../../../src/store/disk/os/os-disk.ts';
 import { parseAddress } from '../../../src/store/managed-etcd/addresses.ts';
 import { type ManagedNode, openManagedNode } from '../../../src/store/managed-etcd/managed-node.ts';
 import { answerRecoveries } from '../../../src/store/managed-etcd/recovery/participant.ts';
 import { openEntrance } from '../../../src/store/managed-etcd/site-calls.ts';
+import { startFormerNode } from '../../../src/store/managed-etcd/start-node.ts';
 import { nodeIdentity } from '../../../src/store/rpc/handshake.ts';
 import { openRpcPort } from '../../../src/store/rpc/listen.ts';
 import { readStoreFile, writeStoreFile } from '../../../src/store/startup/directory/store-file.ts';
@@ -118,8 +117,7 @@ test('`node rekey` also replaces the authority after the catalog was moved', asy
   const authorityAfterStart = async () => {
     await using stack = new AsyncDisposableStack();
     const siteTls = { path: join(directory, 'tls/server.pem'), names: [] };
-    const options: Partial<ServerOptions> = { directory, siteTls, logLevel: 'error' };
-    await startFormerNode(stack, options as ServerOptions);
+    await startFormerNode(stack, { directory, siteTls, log: silentLog });
     const { publicKey } = new X509Certificate(await readFile(join(directory, 'tls/authority.pem')));
     return publicKey.export({ format: 'jwk' });
   };

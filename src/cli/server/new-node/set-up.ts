@@ -1,6 +1,7 @@
 /** The work of `node init` and `node join`. It is loaded on demand, because etcd's libraries delay every command. */
 import { join, resolve } from 'node:path';
 import { present } from '../../../base/assert.ts';
+import { pathsOf } from '../../../base/config/initial-volumes.ts';
 import { type KeptOptionName, nodeConfigName } from '../../../base/config/node-file.ts';
 import type { InheritedValues } from '../../../base/config/site-settings.ts';
 import { CopysetError } from '../../../base/errors.ts';
@@ -23,7 +24,6 @@ import { type JoinOptions, joinSite } from '../../../store/managed-etcd/admissio
 import { lastingCopies } from '../../../store/startup/bucket-defaults.ts';
 import { readOfflineStore } from '../../../store/startup/catalog/offline-catalog.ts';
 import { actAs, fileOwnerBelowRoot, makeDirectoryFor } from '../../../store/startup/directory/file-owner.ts';
-import { pathsOf } from '../../../store/startup/directory/open-directory.ts';
 import { checkConfiguration, chosen, isInNoFile, writeConfiguration } from './configure.ts';
 import {
   firstSettings,

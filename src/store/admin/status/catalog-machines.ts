@@ -1,9 +1,10 @@
 /** Finds out which servers of the catalog's database share a machine with which nodes, and which each node uses. */
+
+import { hostOf, resolveHost } from '../../../base/net/own-address.ts';
 import type { CatalogDatabase, CatalogMember, CatalogUrl } from '../../../contracts/admin/catalog-database.ts';
 import type { Heartbeat } from '../../catalog/records/lease.ts';
-import { resolveHost } from '../../cluster/node-address.ts';
 import type { NodeReport } from '../../cluster/node-calls.ts';
-import { type DatabaseMember, type DatabaseMembers, hostOf } from '../../kv/members.ts';
+import type { DatabaseMember, DatabaseMembers } from '../../kv/members.ts';
 
 type SiteFacts = {
   /** The name of this node. */

@@ -1,12 +1,12 @@
 /** Each node reports what only its own process knows, such as its jobs. This module combines the reports. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { machineAddresses } from '../../../base/net/own-address.ts';
 import type { JobProgress } from '../../../contracts/admin/contract.ts';
 import type { Issue } from '../../../contracts/admin/issues.ts';
 import { systemDiskIssues } from '../../../contracts/admin/system-disk.ts';
 import { unreadLogIssues } from '../../../contracts/admin/unread-log.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
-import { machineAddresses } from '../../cluster/node-address.ts';
 import type { NodeReport } from '../../cluster/node-calls.ts';
 import { maxReportedBlocks } from '../../replica/readability.ts';
 import { fullPostgres } from '../../startup/catalog/shared-catalog.ts';

@@ -1,5 +1,6 @@
 /** Says in one sentence whether the data is safe. The list of problems has the details and the next steps. */
 
+import { hostOf } from '../../../base/net/own-address.ts';
 import { counted } from '../../../base/text/counted.ts';
 import type { CatalogDatabase } from '../../../contracts/admin/catalog-database.ts';
 import type { ClassStatus } from '../../../contracts/admin/class-status.ts';
@@ -7,7 +8,6 @@ import type { Safety, StoreStatus, VolumeStatus } from '../../../contracts/admin
 import { linksOf } from '../../../contracts/admin/replication-status.ts';
 import { isLoopback } from '../../../contracts/admin/wire.ts';
 import { codeOfClass } from '../../../contracts/storage/erasure-code.ts';
-import { hostOf } from '../../kv/members.ts';
 import { describeLoss } from './problems.ts';
 import { offlineWithNode } from './site-status.ts';
 

@@ -2,6 +2,7 @@
  * Calls one address of etcd over gRPC, with a login if there is a user. Each call has a timeout and is cancelled on the
  * server when it is aborted.
  */
+
 import { isIP } from 'node:net';
 import { checkServerIdentity } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
@@ -27,8 +28,8 @@ import { asBuffer } from '../../../base/bytes.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
 import { becauseOf } from '../../../base/error-subcodes.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
+import { hostOf } from '../../../base/net/own-address.ts';
 import { MiB } from '../../../base/units.ts';
-import { hostOf } from '../members.ts';
 import { decodeWatchAnswer, type WatchAnswer } from './answers.ts';
 import {
   Auth,

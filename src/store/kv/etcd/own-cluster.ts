@@ -4,7 +4,9 @@
  * same cluster id and member id as before. Only its list of members differs. docs/design/catalog.md has the
  * reasons for these rules.
  */
-import { type DatabaseMember, type DatabaseMembers, hostOf } from '../members.ts';
+
+import { hostOf } from '../../../base/net/own-address.ts';
+import type { DatabaseMember, DatabaseMembers } from '../members.ts';
 
 export type ListedMember = {
   readonly id: bigint;

@@ -1,7 +1,8 @@
 /** Asks each server in the URL of PostgreSQL for its role. This needs no privileges. */
 import pg from 'pg';
 import { CopysetError } from '../../../base/errors.ts';
-import { type DatabaseMember, type DatabaseMembers, hostOf } from '../members.ts';
+import { hostOf } from '../../../base/net/own-address.ts';
+import type { DatabaseMember, DatabaseMembers } from '../members.ts';
 import { currentInstance } from './schema.ts';
 import { type Session, serverName, serverUrls } from './session.ts';
 import { parseStandbyNames } from './standby-names.ts';

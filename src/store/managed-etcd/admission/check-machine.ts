@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path';
 import { raceAbort } from '../../../base/async/abort.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
 import type { InitialVolumes } from '../../../base/config/initial-volumes.ts';
+import { pathsOf } from '../../../base/config/initial-volumes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { countDevNodes, countDevSites } from '../../../contracts/admin/dev-site.ts';
 import { isEdgeDirectory } from '../../../contracts/admin/edge-directory.ts';
@@ -13,7 +14,6 @@ import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { NodeSettings } from '../../cluster/open-node.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import type { FileOwner } from '../../startup/directory/file-owner.ts';
-import { pathsOf } from '../../startup/directory/open-directory.ts';
 import { readStoreFile, type StoreFile } from '../../startup/directory/store-file.ts';
 import { findSiteFile, type SiteFile } from '../../startup/site/site-file.ts';
 import {

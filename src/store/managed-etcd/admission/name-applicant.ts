@@ -1,9 +1,9 @@
 /** Decides which node a joining machine is: a new one, or one that the site knows. It does no I/O. */
 import { CopysetError } from '../../../base/errors.ts';
+import { hostOf } from '../../../base/net/own-address.ts';
 import { cmd } from '../../../base/shell.ts';
 import { maxNodes } from '../../catalog/nodes.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';
-import { hostOf } from '../../kv/members.ts';
 import type { Applicant } from './calls.ts';
 
 export type KnownNodes = {

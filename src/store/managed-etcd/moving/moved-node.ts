@@ -1,6 +1,7 @@
 /** How site.json changes when a node has new addresses. This file has no I/O. */
+
+import { hostOf } from '../../../base/net/own-address.ts';
 import type { NodeAddresses, SiteNode } from '../../catalog/records/site.ts';
-import { hostOf } from '../../kv/members.ts';
 import type { OwnMember, SiteFile } from '../../startup/site/site-file.ts';
 
 /** Returns the file of a node that starts at these addresses. */

@@ -55,8 +55,8 @@ import { standingOf } from './standing.ts';
 type Copy = CatalogContent & { readonly incarnation: string | undefined; readonly revision: number | undefined };
 
 /** Calls `use` with the newest intact copy of the catalog in a volume. Rejects with `not_found` if there is none. */
-export type CopyReader = <T>(
-  place: { readonly url: string; readonly workDir: string },
+export type CopyReader<Access = unknown> = <T>(
+  place: Access & { readonly url: string; readonly workDir: string },
   use: (copy: Copy) => Promise<T>,
   call: CallOptions & { readonly onSegment?: () => void },
 ) => Promise<T>;

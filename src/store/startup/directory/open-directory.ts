@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { anySignal, type CallOptions } from '../../../base/async/abort.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
 import type { InitialVolumes } from '../../../base/config/initial-volumes.ts';
+import { pathsOf } from '../../../base/config/initial-volumes.ts';
 import { nodeConfigName } from '../../../base/config/node-file.ts';
 import { managedCatalog } from '../../../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -59,11 +60,6 @@ export async function openDirectory(options: DirectoryOptions, call: CallOptions
     await directory.close();
     throw error;
   }
-}
-
-/** The absolute paths and URLs that the configuration lists. */
-export function pathsOf(volumes: InitialVolumes): string[] {
-  return typeof volumes === 'number' ? [] : volumes.map(({ path }) => absoluteLocation(path));
 }
 
 function refuseOtherCatalog({ catalog }: StoreDirectory, { path }: DirectoryOptions): void {

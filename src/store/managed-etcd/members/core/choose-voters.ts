@@ -1,5 +1,5 @@
 /** Decides how many voters a site has, and on which nodes. */
-import { hostOf } from '../../../kv/members.ts';
+import { hostOf } from '../../../../base/net/own-address.ts';
 import { type Facts, type MemberFacts, type NodeFacts, votersOf } from './facts.ts';
 
 /** A node whose learner was given up gets no new learner for this long. */
