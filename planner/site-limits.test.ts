@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { expect, test } from 'vitest';
-import { maxNodes } from '../src/store/catalog/nodes.ts';
+import { maxNodes } from '../src/contracts/storage/ids.ts';
 import { inRacks } from './capacity.ts';
 import { planFor } from './plan.ts';
 import { questionFrom, type RawInputs } from './question.ts';

@@ -13,8 +13,7 @@ import { type AccessKey, type Account, SecretBox } from '../../src/store/access/
 import { openDataKey } from '../../src/store/access/data-key.ts';
 import { addAccessKey, isRefused, listAccessKeys } from '../../src/store/catalog/access-keys.ts';
 import { copyCatalog } from '../../src/store/catalog/copy-catalog.ts';
-import { readStore } from '../../src/store/catalog/format-level.ts';
-import { accountIdOfStore, storeCodec, storeKey } from '../../src/store/catalog/records/store-entry.ts';
+import { accountIdOfStore, readStore, storeCodec, storeKey } from '../../src/store/catalog/records/store-entry.ts';
 import { type Commit, type Kv, withCommit } from '../../src/store/kv/kv.ts';
 import { MemoryKv } from '../../src/store/kv/memory/memory-kv.ts';
 import { newAccessKey } from '../../src/store/startup/directory/root-key.ts';

@@ -34,3 +34,6 @@ export function parseId<Id extends string>(text: string): Id | undefined {
 
 /** The ids that buckets had when a request was authorized, by their names. */
 export type BucketIds = ReadonlyMap<string, BucketId | 'missing'>;
+
+/** A node's number is one byte of every version id that it creates. */
+export const maxNodes = 256;

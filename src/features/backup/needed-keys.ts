@@ -9,7 +9,6 @@ import { getOrCreate } from '../../base/collections/memoize.ts';
 import { keyNameOf } from '../../base/encryption/key-source.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { describeKeys, isMasterKey } from '../../contracts/admin/backup-service.ts';
-import type { EncryptionRecord } from '../../store/catalog/records/encryption.ts';
 import { type VersionRecord, versionCodec } from '../../store/catalog/records/version.ts';
 import type { KeySources } from '../../store/object/context.ts';
 import { openContentKey } from '../../store/object/encryption/content-keys.ts';
@@ -17,7 +16,7 @@ import { openContentKey } from '../../store/object/encryption/content-keys.ts';
 const encryptionDecoder = versionCodec.only('encryption');
 
 /** Returns undefined if the store needs no key to read the object. */
-export function keyOf(encryption: EncryptionRecord | undefined): string | undefined {
+export function keyOf(encryption: VersionRecord['encryption']): string | undefined {
   if (encryption?.serviceKeyId === undefined) return encryption?.masterKeyId;
   return `${keyNameOf(encryption.kmsKeyId)}:${/:(v\d+):/.exec(encryption.serviceKeyId)?.[1] ?? 'v1'}`;
 }
@@ -71,7 +70,7 @@ export class KeyCheck {
     return this.missing.has(key) ? key : undefined;
   }
 
-  async #try(key: string, encryption: EncryptionRecord | undefined): Promise<void> {
+  async #try(key: string, encryption: VersionRecord['encryption']): Promise<void> {
     try {
       // The ring remembers a key that was removed from its file, but the next start of the server would not.
       if (isMasterKey(key)) await this.#keys?.ring?.reread();

@@ -9,12 +9,12 @@ import { heldBackReason, IncompleteFolders } from '../../contracts/checkpoints/l
 import { isLastFile } from '../../contracts/checkpoints/last-files/names.ts';
 import { hasName } from '../../contracts/storage/block-name.ts';
 import type { BucketId } from '../../contracts/storage/ids.ts';
+import { reloadBucket } from '../../store/catalog/buckets.ts';
 import { adding, planVersions } from '../../store/catalog/plan-versions.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
-import { epochKey } from '../../store/catalog/records/layout-entry.ts';
 import { type VersionRecord, versionKey } from '../../store/catalog/records/version.ts';
 import { maxAttempts, type Stored, unchanged } from '../../store/catalog/stored.ts';
-import { reloadBucket } from '../../store/catalog/versions.ts';
+import { stillPlaced } from '../../store/catalog/versions.ts';
 import type { Put } from '../../store/kv/kv.ts';
 import { WriteSession } from '../../store/object/content/write-session.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
@@ -135,7 +135,7 @@ export class Restore {
           adding(version.isDeleteMarker ? version : { ...version, classId: guard.classId }),
         );
         const plan = await planVersions(kv, bucket.record, { cause: 'restore', changes, stamps }, this.#call);
-        const epoch = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch } as const;
+        const epoch = stillPlaced(guard);
         const result = await kv.commit({ ...plan, expect: [epoch, unchanged(bucket), ...plan.expect] }, this.#call);
         if (result.committed) return undefined;
         if (result.failed === 0) return 'layout-moved';

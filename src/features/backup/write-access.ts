@@ -6,8 +6,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { newId } from '../../contracts/storage/ids.ts';
-import { maxNodes } from '../../store/catalog/nodes.ts';
+import { maxNodes, newId } from '../../contracts/storage/ids.ts';
 import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
 import type { Put } from '../../store/kv/kv.ts';
 import { untilAnswered } from '../../store/kv/retried-reads.ts';

@@ -8,7 +8,7 @@
 import { assert } from '../../base/assert.ts';
 import { defaultGraceMs, type KeepReason } from '../../contracts/checkpoints/contract.ts';
 import { matchesRun } from '../../contracts/checkpoints/pattern.ts';
-import { patternOf } from '../../store/catalog/checkpoints.ts';
+import { patternOf } from '../../contracts/checkpoints/rules.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplicated } from '../../store/catalog/replicated.ts';
 import { type Checkpoint, isKept } from './run-reader.ts';

@@ -13,8 +13,8 @@ import type {
 } from '../../contracts/checkpoints/contract.ts';
 import { parentFolder } from '../../contracts/checkpoints/last-files/names.ts';
 import { matchesRun } from '../../contracts/checkpoints/pattern.ts';
+import { changedRules, patternOf } from '../../contracts/checkpoints/rules.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
-import { changedRules, patternOf } from '../../store/catalog/checkpoints.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { mayLackVersions } from '../../store/catalog/replicated.ts';
 import type { ObjectContext } from '../../store/object/context.ts';

@@ -77,6 +77,19 @@ export async function findBucket(kv: Kv, name: string, options: BucketCall = {})
   return stored;
 }
 
+/** Reads the bucket again. Throws if it was deleted, even if a new bucket has the same name. */
+export async function reloadBucket(
+  kv: Kv,
+  bucket: Stored<BucketRecord>,
+  options: CallOptions,
+): Promise<Stored<BucketRecord>> {
+  const now = await findBucket(kv, bucket.record.name, options);
+  if (now.record.id === bucket.record.id) return now;
+  throw new CopysetError('not_found', `bucket ${bucket.record.name} was deleted in the meantime`, {
+    details: { what: 'bucket' },
+  });
+}
+
 /** Replaces the record of the bucket with the result of `change`, and returns the new record. */
 export async function changeBucket(
   kv: Kv,

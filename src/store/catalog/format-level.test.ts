@@ -6,9 +6,9 @@ import type { ProcessId, StoreId } from '../../contracts/storage/ids.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { checkStore } from '../startup/prepare-store.ts';
 import { lockCatalog } from './catalog-lock.ts';
-import { raiseFormatLevel, readFormatLevel, readStore } from './format-level.ts';
+import { raiseFormatLevel, readFormatLevel } from './format-level.ts';
 import { heartbeatCodec, leaseCodec, lockKeys, nodeKeys } from './records/lease.ts';
-import { storeCodec, storeKey } from './records/store-entry.ts';
+import { readStore, storeCodec, storeKey } from './records/store-entry.ts';
 
 const next = supportedFormatLevel + 1;
 const lease = { token: 1, process: '0123456789abcdef' as ProcessId, endpoint: 'http://node' };

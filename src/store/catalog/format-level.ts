@@ -17,8 +17,8 @@ import type { Expectation, Kv } from '../kv/kv.ts';
 import { readSiteState } from './nodes.ts';
 import { groupCodec, groupKey, type SiteEntry } from './records/group.ts';
 import { leaseCodec, lockKeys } from './records/lease.ts';
-import { type StoreEntry, storeCodec, storeKey } from './records/store-entry.ts';
-import { absent, asRead, readRecord, type Stored, unchanged } from './stored.ts';
+import { readStore, storeCodec, storeKey } from './records/store-entry.ts';
+import { absent, asRead, readRecord, unchanged } from './stored.ts';
 
 export async function readFormatLevel(kv: Kv, options: CallOptions = {}): Promise<number> {
   return (await readStore(kv, options)).record.formatLevel ?? 0;
@@ -97,10 +97,4 @@ export async function raiseFormatLevel(
   // Another request may have raised the level at the same time.
   if ((await readFormatLevel(kv, options)) >= formatLevel) return;
   throw new CopysetError('conflict', 'A node or a site is joining. Try again when it is up.');
-}
-
-export async function readStore(kv: Kv, options: CallOptions): Promise<Stored<StoreEntry>> {
-  const store = await readRecord(kv, storeCodec, storeKey, options);
-  if (store === undefined) throw new CopysetError('catalog.damaged', 'the catalog has no record of the store');
-  return store;
 }

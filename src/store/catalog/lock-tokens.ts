@@ -10,10 +10,9 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Kv } from '../kv/kv.ts';
 import { listBuckets } from './buckets.ts';
-import { readStore } from './format-level.ts';
 import { type LockTerm, lockLedgerCodec, lockLedgerKey } from './records/app-lock.ts';
 import type { BucketRecord } from './records/bucket.ts';
-import { type StoreEntry, storeCodec, storeKey } from './records/store-entry.ts';
+import { readStore, type StoreEntry, storeCodec, storeKey } from './records/store-entry.ts';
 import { stampsPerMs } from './stamps.ts';
 import { readRecord, transact, unchanged } from './stored.ts';
 

@@ -3,6 +3,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes, successor } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
+import { maxNodes } from '../../contracts/storage/ids.ts';
 import type { Commit, Entry, Kv, Revision } from '../kv/kv.ts';
 import { expulsion, type LeaseOptions, waitUntilFree } from './lease.ts';
 import {
@@ -18,9 +19,6 @@ import {
   settingsKey,
 } from './records/lease.ts';
 import { absent, transact } from './stored.ts';
-
-/** A node's number is one byte of every version id that it creates. */
-export const maxNodes = 256;
 
 /** The value of a maintenance flag that stays until an operator clears it. Any other value is provisional. */
 const acceptedFlag = Uint8Array.of(1);

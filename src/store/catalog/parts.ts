@@ -5,18 +5,17 @@
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Kv, Put } from '../kv/kv.ts';
-import { findBucket, listBuckets } from './buckets.ts';
+import { findBucket, listBuckets, reloadBucket } from './buckets.ts';
 import { partCharge, uploadCharge } from './charges.ts';
 import { planUsage } from './quotas.ts';
 import type { BucketRecord } from './records/bucket.ts';
-import { epochKey } from './records/layout-entry.ts';
 import { type PartRecord, partCodec, partKey } from './records/part.ts';
 import { type UploadRecord, uploadCodec, uploadKey, uploadsIn } from './records/upload.ts';
 import { isPassive, isStandby, requireSiteOfUploads } from './replicated.ts';
 import type { Stamps } from './stamps.ts';
 import { asRead, maxAttempts, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
 import { chargeWithParts, markCompleting, noUpload, reloadUpload, removeParts } from './uploads.ts';
-import { type PlacementGuard, reloadBucket, resumeWrites } from './versions.ts';
+import { type PlacementGuard, resumeWrites, stillPlaced } from './versions.ts';
 
 type NewUpload = { readonly bucket: Stored<BucketRecord>; readonly upload: UploadRecord; readonly stamps: Stamps };
 
@@ -51,7 +50,7 @@ export async function putPart(
   options: CallOptions = {},
 ): Promise<'committed' | 'layout-moved'> {
   const { part, guard, stamps } = request;
-  const epoch = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch } as const;
+  const epoch = stillPlaced(guard);
   let { bucket, upload } = request;
   for (let tries = 0; tries < maxAttempts; tries++) {
     bucket = await resumeWrites(kv, bucket, stamps, options);

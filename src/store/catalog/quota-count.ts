@@ -23,8 +23,8 @@ import {
   quotaNotesOf,
   type Subtotal,
 } from './records/quota-count.ts';
-import { type VersionRecord, versionKey, versionsIn } from './records/version.ts';
-import { operationsPerContent, planCharge, removeContentCounts } from './shared-content.ts';
+import { operationsPerContent, type VersionRecord, versionKey, versionsIn } from './records/version.ts';
+import { planCharge, removeContentCounts } from './shared-content.ts';
 import type { Stamps } from './stamps.ts';
 import { absent, asRead, deleteRange, readRecord, transact, unchanged } from './stored.ts';
 

@@ -15,9 +15,9 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type Random, seededRandom } from '../../base/random.ts';
-import type { BucketId } from '../../contracts/storage/ids.ts';
+import { type BucketId, maxNodes } from '../../contracts/storage/ids.ts';
 import type { Commit, Kv, Put } from '../kv/kv.ts';
-import { maxNodes, readSiteState } from './nodes.ts';
+import { readSiteState } from './nodes.ts';
 import {
   type QuotaShare,
   quotaPageOf,

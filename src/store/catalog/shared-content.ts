@@ -12,9 +12,6 @@ import { type CountedVersion, versionCharge } from './charges.ts';
 import { contentCountCodec, contentCountKey, contentCountsOf } from './records/content-count.ts';
 import { asRead, readRecord } from './stored.ts';
 
-/** Each content id adds an expectation, and a put or a delete, to a commit. */
-export const operationsPerContent = 2;
-
 type Versions = { readonly added?: readonly CountedVersion[]; readonly removed?: readonly CountedVersion[] };
 
 /** Returns the change of the charged bytes, and the operations that update the counts. */

@@ -4,8 +4,23 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Expectation, Kv } from '../kv/kv.ts';
-import { type EncryptionRecord, usedKeysCodec, usedKeysKey } from './records/encryption.ts';
+import { listField, textField, uintField } from './codec/fields.ts';
+import { keyOf } from './codec/keys.ts';
+import { decodeOnce, defineRecord, optional, required } from './codec/record.ts';
+import type { EncryptionRecord } from './records/encryption.ts';
 import { asRead, readRecord, transact, unchanged } from './stored.ts';
+
+/** This record exists once the store has used encryption. It lists the master keys that its objects may need. */
+export const usedKeysCodec = decodeOnce(
+  defineRecord('used master keys', 1, {
+    masterKeyIds: required(1, listField(textField)),
+    /** A rewrap is checking whether these are still needed. A write that uses one adds it to the first list again. */
+    retiringIds: optional(2, listField(textField)),
+    /** How many rewraps have begun. */
+    rewraps: optional(3, uintField),
+  }),
+);
+export const usedKeysKey = keyOf('usedKeys');
 
 export async function readUsedKeys(kv: Kv, options: CallOptions = {}): Promise<readonly string[]> {
   return idsIn((await readRecord(kv, usedKeysCodec, usedKeysKey, options))?.record);

@@ -12,7 +12,7 @@ import { CopysetError } from '../../base/errors.ts';
 import type { WriteOrigin } from '../../contracts/s3/notifications.ts';
 import type { VersionLock } from '../../contracts/s3/object-lock.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
-import { findBucket } from './buckets.ts';
+import { reloadBucket } from './buckets.ts';
 import { hiddenByConflict } from './conflicts.ts';
 import { type EventCause, removalEvent } from './events.ts';
 import { type Fence, planFences } from './fences.ts';
@@ -41,6 +41,11 @@ import { absent, maxAttempts, type Stored, unchanged, withoutRepeats } from './s
 
 /** The layout epoch that the placement of the blocks is based on. */
 export type PlacementGuard = { readonly classId: number; readonly epoch: Uint8Array };
+
+/** Expects that the layout has not changed since the blocks were placed. */
+export function stillPlaced({ classId, epoch }: PlacementGuard): Expectation {
+  return { kind: 'value', key: epochKey(classId), value: epoch };
+}
 
 export type NewVersion = Omit<VersionRecord, 'stamp' | 'site' | 'modifiedAtMs' | 'isNull'>;
 
@@ -97,7 +102,7 @@ export type PutOutcome =
  */
 export async function putVersion(kv: Kv, request: PutVersion, options: CallOptions = {}): Promise<PutOutcome> {
   const { guard, expect = [] } = request;
-  const epoch: Expectation = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch };
+  const epoch = stillPlaced(guard);
   let { bucket, found } = request;
   for (let tries = 0; tries < maxAttempts; tries++) {
     bucket = await resumeWrites(kv, bucket, request.stamps, options);
@@ -143,19 +148,6 @@ export async function resumeWrites(
   if (bucket.record.pausedUntilMs === undefined) return bucket;
   await endPause(kv, bucket.record, stamps.next().modifiedAtMs, options);
   return reloadBucket(kv, bucket, options);
-}
-
-/** Reads the bucket again. Throws if it was deleted, even if a new bucket has the same name. */
-export async function reloadBucket(
-  kv: Kv,
-  bucket: Stored<BucketRecord>,
-  options: CallOptions,
-): Promise<Stored<BucketRecord>> {
-  const now = await findBucket(kv, bucket.record.name, options);
-  if (now.record.id === bucket.record.id) return now;
-  throw new CopysetError('not_found', `bucket ${bucket.record.name} was deleted in the meantime`, {
-    details: { what: 'bucket' },
-  });
 }
 
 type PlannedCommit<V = VersionRecord> = VersionPlan & { readonly version: V };
@@ -379,7 +371,7 @@ export async function changeContent(
   { version, content, guard, expect = [] }: ContentChange,
   options: CallOptions = {},
 ): Promise<boolean | 'layout-moved'> {
-  const epoch: Expectation = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch };
+  const epoch = stillPlaced(guard);
   const plan = planRewrite(version, { manifest: undefined, manifestDepth: undefined, ...content });
   const result = await kv.commit({ ...plan, expect: [epoch, ...plan.expect, ...expect] }, options);
   return result.committed || (result.failed === 0 ? 'layout-moved' : false);

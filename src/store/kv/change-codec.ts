@@ -1,4 +1,7 @@
-/** Encodes the changes of a batch for the log records of the journal. See docs/formats/journal.md. */
+/**
+ * Encodes and measures the changes that `Kv.changes` returns. The logs of the journal and of a catalog's copies have
+ * this encoding; see docs/formats/journal.md.
+ */
 import { ByteReader, ByteWriter } from '../../base/streams/byte-stream.ts';
 import type { Change, Put } from './kv.ts';
 
@@ -32,4 +35,16 @@ export function times<T>(count: number, one: () => T): T[] {
   const list: T[] = [];
   for (let at = 0; at < count; at++) list.push(one());
   return list;
+}
+
+export function bytesOfEntry({ key, value }: Put): number {
+  return key.byteLength + value.byteLength;
+}
+
+export function bytesOfChange({ puts, deletes }: Change): number {
+  return puts.reduce((sum, put) => sum + bytesOfEntry(put), 0) + deletes.reduce((sum, key) => sum + key.byteLength, 0);
+}
+
+export function bytesOfChanges(changes: readonly Change[]): number {
+  return changes.reduce((sum, change) => sum + bytesOfChange(change), 0);
 }

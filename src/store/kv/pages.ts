@@ -1,17 +1,5 @@
 /** Limits the pages of `range` and `changes` in bytes. */
-import { type Change, maxPageBytes, type Put } from './kv.ts';
-
-export function bytesOfEntry({ key, value }: Put): number {
-  return key.byteLength + value.byteLength;
-}
-
-export function bytesOfChange({ puts, deletes }: Change): number {
-  return puts.reduce((sum, put) => sum + bytesOfEntry(put), 0) + deletes.reduce((sum, key) => sum + key.byteLength, 0);
-}
-
-export function bytesOfChanges(changes: readonly Change[]): number {
-  return changes.reduce((sum, change) => sum + bytesOfChange(change), 0);
-}
+import { maxPageBytes } from './kv.ts';
 
 /** Returns the items up to and including the one that fills a page. It does not ask for any further item. */
 export function firstPage<T>(items: Iterable<T>, bytesOf: (item: T) => number): T[] {

@@ -5,6 +5,7 @@
 import { equalBytes, hex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { lowestFormatLevel } from '../../contracts/storage/format-level.ts';
+import type { Put } from '../kv/kv.ts';
 import { migrateRecord } from './records/steps.ts';
 
 type SavedSnapshot = { readonly scope: 'store' | 'catalog'; readonly storeId: string };
@@ -33,6 +34,14 @@ export function migrateSegment(level: number, records: readonly SavedRecord[]): 
       throw new CopysetError('bug', `a migration moves the record ${hex(key)} of a backup`);
     return migrated ?? { key };
   });
+}
+
+/** Maps records from a copy of the whole catalog, and leaves out those that are not needed any more. */
+export async function* migrateCopy(level: number, records: AsyncIterable<Put>): AsyncGenerator<Put> {
+  for await (const record of records) {
+    const migrated = migrateRecord(level, record);
+    if (migrated !== undefined) yield migrated;
+  }
 }
 
 /** Up to level 11, all packs were in one folder. The key of a pack derives from its path, so they stay there. */

@@ -7,6 +7,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { currentTeam, serverTeam } from '../../base/teams/current-team.ts';
+import { changedRules } from '../../contracts/checkpoints/rules.ts';
 import { changedNamespaces, noNamespaces } from '../../contracts/hub/namespaces.ts';
 import { newPublicAccessBlock } from '../../contracts/s3/acl.ts';
 import type { BucketChangeOptions, NotificationRule } from '../../contracts/s3/notifications.ts';
@@ -14,7 +15,6 @@ import { codeOfClass, isCodedClass } from '../../contracts/storage/erasure-code.
 import { type BucketId, newId } from '../../contracts/storage/ids.ts';
 import { sharedFields } from '../catalog/bucket-travel.ts';
 import { addBucket, type BucketPlacement, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
-import { changedRules } from '../catalog/checkpoints.ts';
 import { testEventPuts } from '../catalog/events.ts';
 import { keepsVersions, mayHaveSeveralNulls } from '../catalog/find-version.ts';
 import { listUploads, listVersions } from '../catalog/listing.ts';

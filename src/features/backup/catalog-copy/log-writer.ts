@@ -5,8 +5,8 @@ import { type Clock, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import { isRestored } from '../../../store/catalog/copy-catalog.ts';
+import { bytesOfChange } from '../../../store/kv/change-codec.ts';
 import { type Change, type Kv, type Revision, withCommit } from '../../../store/kv/kv.ts';
-import { bytesOfChange } from '../../../store/kv/pages.ts';
 import type { LogFile } from './log-file.ts';
 
 /** Passes every revision after `after` to `onChange`, in order, until it fails or is aborted. */

@@ -6,7 +6,7 @@ import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { RecordKind } from '../../../store/catalog/codec/keys.ts';
 import { volumeCodec } from '../../../store/catalog/records/volume-entry.ts';
 import type { Put } from '../../../store/kv/kv.ts';
-import { migrateRecord } from '../../../store/migrations/records/steps.ts';
+import { migrateCopy } from '../../../store/migrations/backups.ts';
 import { type LoadOptions, readRecords } from '../records.ts';
 import type { ChangedRecord, Snapshot } from '../snapshot.ts';
 import { type CopyPlace, logPlaceOf, openCopy } from './location.ts';
@@ -54,12 +54,8 @@ export async function withNewestCopy<T>(
       yield* rest;
     })();
     const { storeId, incarnation, formerLevel = lowestFormatLevel } = snapshot;
-    async function* recordsOf(kind: RecordKind): AsyncGenerator<Put> {
-      for await (const record of readRecords(repository, snapshot, [kind], { ...call, later })) {
-        const migrated = migrateRecord(formerLevel, record);
-        if (migrated !== undefined) yield migrated;
-      }
-    }
+    const recordsOf = (kind: RecordKind) =>
+      migrateCopy(formerLevel, readRecords(repository, snapshot, [kind], { ...call, later }));
     return await use({ storeId, atMs, incarnation, revision, skipped: newer + damaged.length, records, recordsOf });
   }
   if (snapshots.length + damaged.length > 0)

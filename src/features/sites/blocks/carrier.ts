@@ -11,8 +11,8 @@ import { MiB } from '../../../base/units.ts';
 import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
 import type { BlockRef } from '../../../store/catalog/codec/fields.ts';
-import { epochKey } from '../../../store/catalog/records/layout-entry.ts';
 import type { Content } from '../../../store/catalog/records/version.ts';
+import { stillPlaced } from '../../../store/catalog/versions.ts';
 import type { Put } from '../../../store/kv/kv.ts';
 import type { ManifestNode } from '../../../store/object/content/manifest.ts';
 import { WriteSession } from '../../../store/object/content/write-session.ts';
@@ -178,7 +178,7 @@ export class Carrier {
 
   async #commit(session: WriteSession, put: Put, options: CallOptions & { contents: Content[] }): Promise<void> {
     await session.commit(async (guard) => {
-      const expect = [{ kind: 'value', key: epochKey(guard.classId), value: guard.epoch } as const];
+      const expect = [stillPlaced(guard)];
       const { committed } = await this.#context.kv.commit({ expect, put: [put] }, { signal: options.signal });
       return committed || 'layout-moved';
     }, options);

@@ -11,8 +11,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { AccessKey } from '../../../store/access/credentials.ts';
 import { acceptRootSecret, readDataKey, readReplacement } from '../../../store/access/data-key.ts';
-import { readStore } from '../../../store/catalog/format-level.ts';
-import { accountIdOfStore } from '../../../store/catalog/records/store-entry.ts';
+import { accountIdOfStore, readStore } from '../../../store/catalog/records/store-entry.ts';
 import type { GroupDependencies } from './dependencies.ts';
 
 /**

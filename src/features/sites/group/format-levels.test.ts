@@ -2,14 +2,9 @@ import { expect, test } from 'vitest';
 import { MemorySite } from '../../../../test/support/memory-site.ts';
 import { supportedFormatLevel } from '../../../contracts/storage/format-level.ts';
 import type { ProcessId } from '../../../contracts/storage/ids.ts';
-import {
-  raiseFormatLevel,
-  readAvailableLevel,
-  readFormatLevel,
-  readStore,
-} from '../../../store/catalog/format-level.ts';
+import { raiseFormatLevel, readAvailableLevel, readFormatLevel } from '../../../store/catalog/format-level.ts';
 import { heartbeatCodec, leaseCodec, nodeKeys } from '../../../store/catalog/records/lease.ts';
-import { storeCodec, storeKey } from '../../../store/catalog/records/store-entry.ts';
+import { readStore, storeCodec, storeKey } from '../../../store/catalog/records/store-entry.ts';
 
 /** Gives the site a stopped node whose version supports this level. */
 async function setNodeLevel({ kv }: MemorySite, formatLevel: number): Promise<void> {

@@ -2,6 +2,7 @@
 
 import { address } from '../../../base/config/value.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { maxNodes } from '../../../contracts/storage/ids.ts';
 import {
   bytesField,
   type FieldCodec,
@@ -13,7 +14,6 @@ import {
   uintField,
 } from '../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
-import { maxNodes } from '../../../store/catalog/nodes.ts';
 import { accessKeyCodec } from '../../../store/catalog/records/access-key.ts';
 import { siteEntryCodec } from '../../../store/catalog/records/group.ts';
 import { groupChangeCodec, groupPositionCodec } from './records.ts';

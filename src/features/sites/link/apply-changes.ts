@@ -10,13 +10,13 @@ import { type BucketRecord, bucketCodec, tracksUsage } from '../../../store/cata
 import type { BucketChange } from '../../../store/catalog/records/bucket-log.ts';
 import { tombstoneKey } from '../../../store/catalog/records/tombstone.ts';
 import {
+  operationsPerContent,
   type VersionName,
   type VersionRecord,
   versionCodec,
   versionKey,
 } from '../../../store/catalog/records/version.ts';
 import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
-import { operationsPerContent } from '../../../store/catalog/shared-content.ts';
 import { readRecord, type Stored } from '../../../store/catalog/stored.ts';
 import { recordKeyUse } from '../../../store/catalog/used-keys.ts';
 import { mayShareContent } from '../../../store/object/content/content-id.ts';

@@ -12,10 +12,10 @@ import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { classOf, tracksUsage } from '../../../store/catalog/records/bucket.ts';
 import { type BucketChange, bucketChangeCodec } from '../../../store/catalog/records/bucket-log.ts';
-import { epochKey } from '../../../store/catalog/records/layout-entry.ts';
 import type { VersionRecord } from '../../../store/catalog/records/version.ts';
 import { isStandby } from '../../../store/catalog/replicated.ts';
 import { removeParts } from '../../../store/catalog/uploads.ts';
+import { stillPlaced } from '../../../store/catalog/versions.ts';
 import type { WriteSession } from '../../../store/object/content/write-session.ts';
 import { mayHaveBase } from '../blocks/bases/candidates.ts';
 import { maxSmallBytes } from '../blocks/carrier.ts';
@@ -290,7 +290,7 @@ class Pipeline {
     const hadQuota = tracksUsage(run.bucket);
     const ids = new Set(steps.flatMap(({ change: { version } }) => (version === undefined ? [] : idOf(version))));
     return present(session, 'the session of the unit').commit(async (guard) => {
-      const epoch = { kind: 'value', key: epochKey(classId), value: guard.epoch } as const;
+      const epoch = stillPlaced(guard);
       for (let tries = 0; tries < maxTries; tries++) {
         if (classOf(run.bucket) !== classId || tracksUsage(run.bucket) !== hadQuota)
           throw new CopysetError('conflict', `the placement or the quota of bucket ${run.bucket.name} has changed`);

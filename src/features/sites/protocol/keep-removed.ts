@@ -6,7 +6,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { checkpointField, commitsFolder, entryOf } from '../../../contracts/checkpoints/commit-keys.ts';
 import { runOf } from '../../../contracts/checkpoints/pattern.ts';
-import { patternOf } from '../../../store/catalog/checkpoints.ts';
+import { patternOf } from '../../../contracts/checkpoints/rules.ts';
 import { listKeys } from '../../../store/catalog/listing.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import {

@@ -4,8 +4,8 @@
  */
 
 import { CopysetError, isCopysetError, needsForce } from '../../../base/errors.ts';
+import { requireNoRules } from '../../../contracts/checkpoints/rules.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
-import { requireNoRules } from '../../../store/catalog/checkpoints.ts';
 import { removesOnlyAtHome } from '../../../store/catalog/object-lock.ts';
 import { isPlaceholder } from '../../../store/catalog/placeholders.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';

@@ -140,7 +140,7 @@ const fields = {
   encryption: optional(31, bucketEncryptionField),
   /** The rules that select which events are sent to which webhook. */
   notifications: optional(39, listField(recordField(defineRecord('notification rule', 1, notificationFields)))),
-  /** The forwarded writes that this site's copy may still lack. See catalog/unseen-writes.ts. */
+  /** The forwarded writes that this site's copy may still lack. See features/sites/link/unseen-keys.ts. */
   unseenWrites: optional(50, listField(recordField(defineRecord('unseen write', 1, unseenWriteFields)))),
   /** Which namespaces of repositories are local. */
   hubNamespaces: optional(55, recordField(defineRecord('namespaces of a hub', 1, hubNamespacesFields))),

@@ -1,16 +1,6 @@
-/** How an object is encrypted, how a bucket encrypts new objects, and which master keys the store needs. */
-import {
-  bytesField,
-  enumField,
-  flagField,
-  listField,
-  recordField,
-  runsField,
-  textField,
-  uintField,
-} from '../codec/fields.ts';
-import { keyOf } from '../codec/keys.ts';
-import { decodeOnce, defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+/** How an object is encrypted, and how a bucket encrypts new objects. */
+import { bytesField, enumField, flagField, recordField, runsField, textField } from '../codec/fields.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
 const kindField = enumField(['sse-s3', 'sse-kms', 'sse-c']);
 
@@ -47,15 +37,3 @@ const bucketFields = {
 
 export type BucketEncryption = RecordOf<typeof bucketFields>;
 export const bucketEncryptionField = recordField(defineRecord('encryption of a bucket', 1, bucketFields));
-
-/** This record exists once the store has used encryption. It lists the master keys that its objects may need. */
-export const usedKeysCodec = decodeOnce(
-  defineRecord('used master keys', 1, {
-    masterKeyIds: required(1, listField(textField)),
-    /** A rewrap is checking whether these are still needed. A write that uses one adds it to the first list again. */
-    retiringIds: optional(2, listField(textField)),
-    /** How many rewraps have begun. */
-    rewraps: optional(3, uintField),
-  }),
-);
-export const usedKeysKey = keyOf('usedKeys');

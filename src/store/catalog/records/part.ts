@@ -27,7 +27,7 @@ const fields = {
   manifest: optional(10, blockRefField),
   manifestDepth: optional(11, uintField),
   checksum: optional(12, checksumField),
-  /** The part has data of another site, and belongs to no upload; see early-parts.ts. */
+  /** The part has data of another site, and belongs to no upload; see features/sites/blocks/early-parts.ts. */
   isEarly: optional(13, flagField),
   /** The early part belongs to a version that its source has committed. */
   isOfVersion: optional(14, flagField),

@@ -1,8 +1,13 @@
-/** The store: its id, its format level, and the settings that cannot change after its creation. */
+/** The record of the store: its id, its format level, and the settings that cannot change after its creation. */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { CopysetError } from '../../../base/errors.ts';
 import { accountIdOf, type StoreId } from '../../../contracts/storage/ids.ts';
+import type { Kv } from '../../kv/kv.ts';
 import { bytesField, enumField, idField, recordField, textField, uintField } from '../codec/fields.ts';
 import { keyOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordCodec, type RecordOf, required } from '../codec/record.ts';
+import { readRecord, type Stored } from '../stored.ts';
 
 const migrationFields = {
   /** The records before this key have the current format, and the others that of `formatLevel`. */
@@ -45,4 +50,10 @@ export const storeKey = keyOf('store');
 
 export function accountIdOfStore({ id, accountId }: StoreEntry): string {
   return accountId ?? accountIdOf(id);
+}
+
+export async function readStore(kv: Kv, options: CallOptions): Promise<Stored<StoreEntry>> {
+  const store = await readRecord(kv, storeCodec, storeKey, options);
+  if (store === undefined) throw new CopysetError('catalog.damaged', 'the catalog has no record of the store');
+  return store;
 }

@@ -103,6 +103,9 @@ const fields = {
 export type VersionRecord = RecordOf<typeof fields>;
 export const versionCodec = defineRecord('version', 1, fields);
 
+/** Under a quota, each `contentId` adds an expectation, and a put or a delete, to a commit (../shared-content.ts). */
+export const operationsPerContent = 2;
+
 /** The fields that a listing of objects needs. */
 export const listedVersionDecoder = versionCodec.only(
   'key',

@@ -6,8 +6,8 @@
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import { asBuffer } from '../../../base/bytes.ts';
 import { crc32c } from '../../../base/hash/hash.ts';
+import { bytesOfEntry } from '../change-codec.ts';
 import type { Commit } from '../kv.ts';
-import { bytesOfEntry } from '../pages.ts';
 
 const seeds = { put: 1, delete: 2 };
 /** etcd's file needs about this much for a write, besides its key and value. */

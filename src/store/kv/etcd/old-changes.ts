@@ -5,8 +5,9 @@
 import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { bytesOfChange } from '../change-codec.ts';
 import { type Change, maxPageBytes, type Put, type Revision } from '../kv.ts';
-import { bytesOfChange, firstPage } from '../pages.ts';
+import { firstPage } from '../pages.ts';
 import type { EtcdRecord, Page, Read } from './answers.ts';
 import { outOfOrder, type WantedChanges } from './changes.ts';
 import type { EtcdClient } from './client.ts';

@@ -7,8 +7,8 @@ import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { compareBytes, equalBytes, successor } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
+import { bytesOfEntry } from '../change-codec.ts';
 import type { Commit } from '../kv.ts';
-import { bytesOfEntry } from '../pages.ts';
 import { type Page, type Range, type Read, zeroKey } from './answers.ts';
 import type { KeySpace } from './transaction.ts';
 

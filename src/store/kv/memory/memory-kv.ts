@@ -8,6 +8,7 @@ import { Semaphore } from '../../../base/async/semaphore.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
+import { bytesOfChange, bytesOfChanges, bytesOfEntry } from '../change-codec.ts';
 import { boundsOf, Draft, mapKey } from '../draft.ts';
 import { evaluate, replay } from '../evaluate.ts';
 import {
@@ -25,7 +26,7 @@ import {
 import { checkChanges, checkCommit, checkKey, checkRange, checkTrim } from '../limits.ts';
 import { checkNotTrimmed, checkReplay } from '../log-rules.ts';
 import { ascend, find, insert, type OrderedMap } from '../ordered-map.ts';
-import { bytesOfChange, bytesOfChanges, bytesOfEntry, firstPage } from '../pages.ts';
+import { firstPage } from '../pages.ts';
 import { entryBatches, type KvSnapshot, type StagedBatch, type StagingKv, stagedBatch } from '../staging.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
 

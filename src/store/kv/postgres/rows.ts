@@ -2,7 +2,7 @@
 import pg from 'pg';
 import { asBuffer } from '../../../base/bytes.ts';
 import type { CopysetError } from '../../../base/errors.ts';
-import { decodeChanges } from '../change-codec.ts';
+import { bytesOfEntry, decodeChanges } from '../change-codec.ts';
 import { checksumBytes, verifiedValue } from '../checksum.ts';
 import {
   type Change,
@@ -14,7 +14,7 @@ import {
   type Revision,
 } from '../kv.ts';
 import { checkNotTrimmed } from '../log-rules.ts';
-import { bytesOfEntry, firstPage } from '../pages.ts';
+import { firstPage } from '../pages.ts';
 import { checkComplete, checkKeyOrder, damage } from '../single-copy.ts';
 import { changeChecksum, lacksChecksums, type Names } from './schema.ts';
 import type { Session, Statement } from './session.ts';

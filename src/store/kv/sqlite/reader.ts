@@ -1,9 +1,10 @@
 /** Reads single entries, ranges and changes. The reader has its own connection, so it sees only accepted commits. */
 import type { DatabaseSync } from 'node:sqlite';
 import { successor } from '../../../base/bytes.ts';
+import { bytesOfChange, bytesOfChanges, bytesOfEntry } from '../change-codec.ts';
 import { verifiedValue } from '../checksum.ts';
 import { type Change, type Entry, maxPageBytes, type RangeQuery, type RangeResult, type Revision } from '../kv.ts';
-import { bytesOfChange, bytesOfChanges, bytesOfEntry, firstPage } from '../pages.ts';
+import { firstPage } from '../pages.ts';
 import { checkComplete, checkKeyOrder, damage } from '../single-copy.ts';
 import { prepareRows, type RowStatement } from './catalog-file.ts';
 import { changeOf } from './rows.ts';

@@ -2,7 +2,7 @@
 import { CopysetError } from '../../../base/errors.ts';
 import { hostOf } from '../../../base/net/own-address.ts';
 import { cmd } from '../../../base/shell.ts';
-import { maxNodes } from '../../catalog/nodes.ts';
+import { maxNodes } from '../../../contracts/storage/ids.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';
 import type { Applicant } from './calls.ts';
 

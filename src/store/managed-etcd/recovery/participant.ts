@@ -10,9 +10,9 @@ import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../
 import { systemRandom } from '../../../base/random.ts';
 import { cmd } from '../../../base/shell.ts';
 import { isRestored } from '../../catalog/copy-catalog.ts';
-import { readStore } from '../../catalog/format-level.ts';
 import { readNewestMark } from '../../catalog/history.ts';
 import { findSiteRecord, writeSiteRecord } from '../../catalog/records/site.ts';
+import { readStore } from '../../catalog/records/store-entry.ts';
 import { scanRecords } from '../../catalog/stored.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import type { EtcdKv } from '../../kv/etcd/etcd-kv.ts';

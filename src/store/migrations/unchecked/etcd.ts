@@ -9,6 +9,7 @@ import { systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { KiB } from '../../../base/units.ts';
+import { bytesOfEntry } from '../../kv/change-codec.ts';
 import { verifiedValue } from '../../kv/checksum.ts';
 import type { EtcdRecord, Page } from '../../kv/etcd/answers.ts';
 import { secretBytes } from '../../kv/etcd/boundary-secret.ts';
@@ -30,7 +31,6 @@ import {
 } from '../../kv/etcd/transaction.ts';
 import type { Entry, RangeQuery, RangeResult, Revision } from '../../kv/kv.ts';
 import { etcdTimeoutMs } from '../../kv/members.ts';
-import { bytesOfEntry } from '../../kv/pages.ts';
 import { bytesPerTrim } from '../catalog.ts';
 import { type Conversion, changedMeanwhile, type UncheckedDatabase } from './database.ts';
 

@@ -37,7 +37,6 @@ import { contentCountKey } from '../../../../src/store/catalog/records/content-c
 import { damageKey } from '../../../../src/store/catalog/records/damage.ts';
 import { dataKeyKey } from '../../../../src/store/catalog/records/data-key.ts';
 import { dateKey } from '../../../../src/store/catalog/records/date.ts';
-import { usedKeysKey } from '../../../../src/store/catalog/records/encryption.ts';
 import { endedTokensKey } from '../../../../src/store/catalog/records/ended-tokens.ts';
 import { eventKey } from '../../../../src/store/catalog/records/event.ts';
 import { finishedUploadKey } from '../../../../src/store/catalog/records/finished-upload.ts';
@@ -77,6 +76,7 @@ import { uploadKey } from '../../../../src/store/catalog/records/upload.ts';
 import { versionKey } from '../../../../src/store/catalog/records/version.ts';
 import { volumeKey } from '../../../../src/store/catalog/records/volume-entry.ts';
 import { volumePositionKey } from '../../../../src/store/catalog/records/volume-position.ts';
+import { usedKeysKey } from '../../../../src/store/catalog/used-keys.ts';
 import { encodeCallFields, encodeFrame, errorFrame, frameKinds } from '../../../../src/store/rpc/frames.ts';
 
 const id = '0123456789abcdef';

@@ -11,7 +11,7 @@ import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
 import { give } from '../../../../base/memory/block-memory.ts';
 import { MiB } from '../../../../base/units.ts';
 import { hasName } from '../../../../contracts/storage/block-name.ts';
-import { findBucket } from '../../../../store/catalog/buckets.ts';
+import { findBucket, reloadBucket } from '../../../../store/catalog/buckets.ts';
 import { enumField, flagField, listField, recordField, textField } from '../../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
 import { findReplaceable, stillCurrent } from '../../../../store/catalog/find-version.ts';
@@ -27,7 +27,7 @@ import {
 import { isReplicated, isWriter, requireHome } from '../../../../store/catalog/replicated.ts';
 import { insertedOrigin, stampsPerMs } from '../../../../store/catalog/stamps.ts';
 import { absent, type Stored, unchanged } from '../../../../store/catalog/stored.ts';
-import { type NewVersion, type PutVersion, putVersion, reloadBucket } from '../../../../store/catalog/versions.ts';
+import { type NewVersion, type PutVersion, putVersion } from '../../../../store/catalog/versions.ts';
 import { WriteSession } from '../../../../store/object/content/write-session.ts';
 import type { BlockLocation } from '../../../../store/replica/block-store.ts';
 import { sealNamed } from '../../../../store/volume/stored-form.ts';

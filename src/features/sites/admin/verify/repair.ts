@@ -12,7 +12,6 @@ import { sharedSettings } from '../../../../store/catalog/bucket-travel.ts';
 import { removesOnlyAtHome, weakens } from '../../../../store/catalog/object-lock.ts';
 import { planRewrite } from '../../../../store/catalog/plan-versions.ts';
 import { bucketCodec } from '../../../../store/catalog/records/bucket.ts';
-import { epochKey } from '../../../../store/catalog/records/layout-entry.ts';
 import { tombstoneKey } from '../../../../store/catalog/records/tombstone.ts';
 import {
   isSameRecord,
@@ -23,6 +22,7 @@ import {
 } from '../../../../store/catalog/records/version.ts';
 import { acceptsWrites, type ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import { readRecord, transact, unchanged } from '../../../../store/catalog/stored.ts';
+import { stillPlaced } from '../../../../store/catalog/versions.ts';
 import type { Kv } from '../../../../store/kv/kv.ts';
 import { decodeNode, walkContent } from '../../../../store/object/content/manifest.ts';
 import { WriteSession } from '../../../../store/object/content/write-session.ts';
@@ -152,7 +152,7 @@ export async function restoreBlocks(run: LinkRun, own: VersionRecord, other: Ver
     try {
       await storeBlock(session, { name, bytes }, { ...call, fetch, isBackground: true });
       await session.commit(async (guard) => {
-        const expect = [{ kind: 'value', key: epochKey(classId), value: guard.epoch } as const];
+        const expect = [stillPlaced(guard)];
         return (await context.kv.commit({ expect }, call)).committed || 'layout-moved';
       }, call);
     } finally {

@@ -3,9 +3,15 @@ import { utf8 } from '../../base/bytes.ts';
 import { memoize } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
-import type { CheckpointRule, CheckpointRuleChange } from '../../contracts/checkpoints/contract.ts';
-import { parsePattern } from '../../contracts/checkpoints/pattern.ts';
-import type { BucketRecord } from './records/bucket.ts';
+import type { CheckpointRule, CheckpointRuleChange } from './contract.ts';
+import { parsePattern } from './pattern.ts';
+
+/** What the rules depend on in the record of a bucket. A bucket with `writers` is multi-primary. */
+type RuledBucket = {
+  readonly name: string;
+  readonly checkpointRules?: readonly CheckpointRule[] | undefined;
+  readonly sites?: { readonly writers?: readonly unknown[] | undefined } | undefined;
+};
 
 /** The rules are part of the bucket's record, which every write compares. These limits keep them below 64 KiB. */
 const maxRules = 100;
@@ -13,7 +19,7 @@ const maxTextBytes = 512;
 const maxKeep = 1000;
 
 /** Returns the rules after the change, or undefined if none is left. Throws `request.invalid` with the reason. */
-export function changedRules(bucket: BucketRecord, change: CheckpointRuleChange): CheckpointRule[] | undefined {
+export function changedRules(bucket: RuledBucket, change: CheckpointRuleChange): CheckpointRule[] | undefined {
   const pattern = 'put' in change ? change.put.pattern : change.remove;
   const others = (bucket.checkpointRules ?? []).filter((rule) => rule.pattern !== pattern);
   if ('remove' in change) return others.length === 0 ? undefined : others;
@@ -47,7 +53,7 @@ function problemOfNumbers({ keep = 2, every = 1, sites = 1, graceMs = 0 }: Check
 }
 
 /** Throws `precondition_failed` if the bucket cannot become multi-primary because of its rules. */
-export function requireNoRules({ name, checkpointRules }: BucketRecord): void {
+export function requireNoRules({ name, checkpointRules }: RuledBucket): void {
   if (checkpointRules === undefined) return;
   throw new CopysetError(
     'precondition_failed',
