@@ -7,6 +7,7 @@ import { type AdminServer, startAdmin } from '../api/admin/http/server.ts';
 import { CopysetError } from '../base/errors.ts';
 import { silentAudit } from '../base/observe/audit.ts';
 import { silentLog } from '../base/observe/log.ts';
+import { version } from '../base/version.ts';
 import { operator } from '../contracts/admin/caller.ts';
 import type { ConsoleService } from '../contracts/admin/console-service.ts';
 import type { AdminService, JobProgress } from '../contracts/admin/contract.ts';
@@ -16,7 +17,6 @@ import type { LocalityService } from '../contracts/admin/locality-service.ts';
 import type { NodeService } from '../contracts/admin/node-service.ts';
 import type { ReplicationService } from '../contracts/admin/replication-service.ts';
 import type { TargetService } from '../contracts/admin/target-service.ts';
-import { version } from '../server/version.ts';
 import { runProgram } from './program.ts';
 
 async function* each<T>(values: readonly T[]): AsyncGenerator<T> {

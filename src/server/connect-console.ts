@@ -9,6 +9,7 @@ import { hex } from '../base/bytes.ts';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { systemRandom } from '../base/random.ts';
+import { version } from '../base/version.ts';
 import type { ConsoleService } from '../contracts/admin/console-service.ts';
 import type { RoleService } from '../contracts/admin/role-service.ts';
 import type { ServerAccount } from '../store/access/credentials.ts';
@@ -16,7 +17,6 @@ import type { Monitoring } from './monitoring/monitoring.ts';
 import { roleSessionCounter } from './monitoring/role-metrics.ts';
 import type { ServerOptions } from './running-server.ts';
 import { type ServiceSources, servicesOf } from './services.ts';
-import { version } from './version.ts';
 
 type UrlSettings = Pick<ServerOptions, 'console' | 'consoleUrl'>;
 

@@ -13,6 +13,7 @@ import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { BlockMemory, trimPauseMs } from '../base/memory/block-memory.ts';
 import { systemRandom } from '../base/random.ts';
 import { MiB } from '../base/units.ts';
+import { version } from '../base/version.ts';
 import type { AdminService } from '../contracts/admin/contract.ts';
 import { edgeSettingsName as settingsPath } from '../contracts/admin/edge-directory.ts';
 import type { EdgeService, StatusAtEdge } from '../contracts/admin/edge-service.ts';
@@ -43,7 +44,6 @@ import type { ServerOptions } from './running-server.ts';
 import { serveClients } from './serve-s3.ts';
 import type { S3Settings } from './start-on-store.ts';
 import { urlOf } from './url.ts';
-import { version } from './version.ts';
 
 type Shared = 'directory' | 'listen' | 'metricsListen' | 'tls' | 'hostDomains' | 'trustedProxies' | 'region';
 type Operating = 'threads' | 'memoryBytes' | 'logLevel' | 'logFields' | 'drainTimeoutMs' | 'hubApi' | 'hubApiBuckets';

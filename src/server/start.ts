@@ -11,6 +11,7 @@ import type { JobRunner } from '../base/jobs/runner.ts';
 import type { BlockMemory } from '../base/memory/block-memory.ts';
 import { isWildcard } from '../base/net/own-address.ts';
 import { systemRandom } from '../base/random.ts';
+import { version } from '../base/version.ts';
 import { type BackendSettings, backendOf } from '../clients/balancer/backend.ts';
 import type { AdminService } from '../contracts/admin/contract.ts';
 import { countDevNodes, countDevSites } from '../contracts/admin/dev-site.ts';
@@ -86,7 +87,6 @@ import { serveS3, threadsFor } from './serve-s3.ts';
 import { servicesOf } from './services.ts';
 import { startDate } from './start-date.ts';
 import { urlOf } from './url.ts';
-import { version } from './version.ts';
 import { reportWellKnownKey } from './well-known-key.ts';
 
 /** With `--verify-reads window`, data that was verified is not verified again for this long. */

@@ -10,7 +10,7 @@ test.each([
   ['package-lock.json', `"name": "copyset",\n  "version": "${version}"`],
   ['console/package.json', `"version": "${version}"`],
   ['planner/package.json', `"version": "${version}"`],
-  ['src/server/version.ts', `version = '${version}'`],
+  ['src/base/version.ts', `version = '${version}'`],
   ['python/pyproject.toml', `\nversion = "${version}"`],
   ['deploy/helm/copyset/Chart.yaml', `\nversion: ${version}\nappVersion: "${version}"`],
   ['deploy/kubernetes/copyset.yaml', `image: copyset:${version}\n`],

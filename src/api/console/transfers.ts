@@ -6,12 +6,12 @@
 import type { ServerResponse } from 'node:http';
 import { hex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { allowSlowBody } from '../../base/net/http-listener.ts';
 import { currentTeam } from '../../base/teams/current-team.ts';
 import { TeamPlaces } from '../../base/teams/team-places.ts';
 import { splitTarget } from '../../contracts/s3/sigv4/canonical.ts';
 import type { HeaderPair } from '../../contracts/s3/sigv4/sign.ts';
 import { idBytes, type RequestId } from '../../contracts/storage/ids.ts';
-import { allowSlowBody } from '../admin/http/listener.ts';
 import { newQueues } from '../s3/http/admission.ts';
 import { Exchange } from '../s3/http/exchange.ts';
 import { HttpDate } from '../s3/http/http-date.ts';

@@ -3,6 +3,7 @@
  * its own port, queue and limits, so S3 clients cannot block it.
  */
 import type { ServerResponse } from 'node:http';
+import { throwIfBug, toCopysetError } from '../../base/errors.ts';
 import {
   cameByForeignName,
   type Handler,
@@ -10,8 +11,7 @@ import {
   refuseName,
   stopListening,
   urlOf,
-} from '../../api/admin/http/listener.ts';
-import { throwIfBug, toCopysetError } from '../../base/errors.ts';
+} from '../../base/net/http-listener.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Storage } from '../../store/startup/storage.ts';

@@ -10,7 +10,7 @@ import { duplexPair } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { listen, stopListening } from '../../../src/api/admin/http/listener.ts';
+import { listen, stopListening } from '../../../src/base/net/http-listener.ts';
 import { KiB, MiB } from '../../../src/base/units.ts';
 import { type Ask, startTestS3Api, type TestS3Api } from '../../support/s3-api.ts';
 import { testCertificate } from '../../support/test-certificate.ts';

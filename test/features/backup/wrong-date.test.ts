@@ -1,7 +1,7 @@
 /** The order and the dates of snapshots after a wrong clock. All times are days since the first backup. */
 import { expect, test } from 'vitest';
 import { dayMs } from '../../../src/base/units.ts';
-import { printBackups } from '../../../src/cli/client/commands/backup-status.ts';
+import { printBackups } from '../../../src/cli/common/backup-status.ts';
 import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
 import { prune } from '../../../src/features/backup/prune.ts';
 import { chooseSnapshot } from '../../../src/features/backup/service/snapshots.ts';

@@ -36,7 +36,7 @@ export async function buildNext(folder: string): Promise<string> {
   const setConstant = (file: string, name: string, value: string | number) =>
     edit(join(next, file), (text) => text.replace(new RegExp(`(?<=const ${name} = ).*;`), `${JSON.stringify(value)};`));
   setConstant('src/contracts/storage/format-level.ts', 'supportedFormatLevel', nextFormatLevel);
-  setConstant('src/server/version.ts', 'version', nextVersion);
+  setConstant('src/base/version.ts', 'version', nextVersion);
   return next;
 }
 

@@ -10,6 +10,7 @@ import { getRequestListener, type HttpBindings } from '@hono/node-server';
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
 import { Hono } from 'hono';
 import { CopysetError, isCopysetError, toWire } from '../../../base/errors.ts';
+import type { Handler } from '../../../base/net/http-listener.ts';
 import { type AuditEntry, type AuditLog, type AuditRoom, failureOf } from '../../../base/observe/audit.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { currentTeam } from '../../../base/teams/current-team.ts';
@@ -22,7 +23,6 @@ import type { AdminService, JobProgress } from '../../../contracts/admin/contrac
 import { parseInput } from '../../../contracts/admin/input.ts';
 import { type OperationName, operationNames, operations } from '../../../contracts/admin/operations.ts';
 import { type Line, maxInputBytes, openApiPath, pathPrefix, statusOf } from '../../../contracts/admin/wire.ts';
-import type { Handler } from './listener.ts';
 
 const commonHeaders = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' };
 

@@ -7,13 +7,13 @@ import { chmod, rm } from 'node:fs/promises';
 import type { IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import type { SecureContextOptions, TlsOptions, Server as TlsServer } from 'node:tls';
+import { type Handler, listen, maxConnections, stopListening, urlOf } from '../../../base/net/http-listener.ts';
 import { runRequest } from '../../../base/teams/current-team.ts';
 import { TeamPlaces } from '../../../base/teams/team-places.ts';
 import { type Gate, operator } from '../../../contracts/admin/caller.ts';
 import { socketAddress } from '../../../contracts/admin/socket-address.ts';
 import { openApiPath, pathPrefix, socketName } from '../../../contracts/admin/wire.ts';
 import type { HandlerOptions, Server } from './handle.ts';
-import { type Handler, listen, maxConnections, stopListening, urlOf } from './listener.ts';
 
 export type AdminOptions = HandlerOptions & {
   /** The data directory. The caller must have locked it, so any socket in it is left over from an earlier process. */

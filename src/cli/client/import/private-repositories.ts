@@ -2,10 +2,10 @@
 
 import type { S3Path } from '../../../clients/s3/client.ts';
 import { firstObject } from '../../../clients/transfer/first-object.ts';
+import { refuseIfOpen } from '../../../clients/transfer/open-policy.ts';
 import type { Connection } from '../../../clients/transfer/transfer.ts';
 import { unlessMissingOrDenied } from '../../../clients/transfer/uploaded-parts.ts';
 import { privateRoots } from '../../../contracts/hub/layout.ts';
-import { refuseIfOpen } from '../../../features/targets/destinations/open-policy.ts';
 import { prefixBelow } from '../../common/s3-location.ts';
 
 type Export = { readonly source: Connection; readonly target: Connection; readonly from: S3Path; readonly to: S3Path };

@@ -14,7 +14,7 @@ import {
   defaultMasterKeyFile,
   readMasterKeys,
 } from '../../../store/startup/master-key-file.ts';
-import { describeNeeds } from '../../client/commands/backup-status.ts';
+import { describeNeeds } from '../../common/backup-status.ts';
 import { refuseRemote } from '../../common/connect-admin.ts';
 import { followProgress } from '../../common/progress.ts';
 

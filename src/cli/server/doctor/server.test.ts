@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
+import { version } from '../../../base/version.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import { issue } from '../../../contracts/admin/issues.ts';
-import { version } from '../../../server/version.ts';
 import { checkServer } from './server.ts';
 
 test('a server whose metrics cannot be read is not taken for stopped, and its problems are shown', async () => {

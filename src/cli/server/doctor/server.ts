@@ -5,12 +5,12 @@ import { join } from 'node:path';
 import { listenOn } from '../../../api/s3/http/http-server.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
 import { toCopysetError } from '../../../base/errors.ts';
+import { version } from '../../../base/version.ts';
 import { causesOf } from '../../../contracts/admin/causes.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import { openFilesLimit } from '../../../server/monitoring/request-metrics.ts';
 import type { ListenAddress, ServerOptions } from '../../../server/running-server.ts';
 import { urlOf } from '../../../server/url.ts';
-import { version } from '../../../server/version.ts';
 import { lockFile } from '../../../store/disk/os/lock.ts';
 import type { Diagnosis } from './diagnosis.ts';
 

@@ -12,6 +12,7 @@ import { isMd5 } from '../../../clients/transfer/checksums.ts';
 import { type Content, copyVersion } from '../../../clients/transfer/copy-version.ts';
 import { EncryptedCopies } from '../../../clients/transfer/encrypted-copies.ts';
 import { withExactKeys } from '../../../clients/transfer/exact-keys.ts';
+import { refuseIfOpen } from '../../../clients/transfer/open-policy.ts';
 import { originOf, readOrigin, withOrigin } from '../../../clients/transfer/source.ts';
 import type { Connection } from '../../../clients/transfer/transfer.ts';
 import { unlessMissingOrDenied } from '../../../clients/transfer/uploaded-parts.ts';
@@ -24,7 +25,6 @@ import { isReplicated } from '../../../store/catalog/replicated.ts';
 import type { TargetDependencies } from '../dependencies.ts';
 import type { Destination, Found, Write } from '../destination.ts';
 import { partBytes, sourceNames } from '../store-source.ts';
-import { refuseIfOpen } from './open-policy.ts';
 
 const parallelPieces = 8;
 

@@ -2,9 +2,10 @@
  * Tells the recovery commands where the volumes are, while a server without store.json waits for journals. Writing
  * store.json that early would shut out a disk that the operator brings back for the next start.
  */
+
+import { parseCheckedJson, printCheckedJson } from '../../../contracts/storage/checked-json.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
-import { parseCheckedJson, printCheckedJson } from './checked-json.ts';
 
 const fileName = 'found-volumes.json';
 

@@ -4,9 +4,9 @@
  */
 import { alignUp, equalBytes, fromHex, hex } from '../../../base/bytes.ts';
 import type { Random } from '../../../base/random.ts';
+import { parseCheckedJson, printCheckedJson } from '../../../contracts/storage/checked-json.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
-import { parseCheckedJson, printCheckedJson } from './checked-json.ts';
 
 export const wholeFileName = 'root-key.json';
 export const sharesFileName = 'root-key-shares.json';

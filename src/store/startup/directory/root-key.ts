@@ -11,11 +11,11 @@ import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
 import { devSiteOf, firstDevSiteOr } from '../../../contracts/admin/dev-site.ts';
 import { isAccessKeyId, isSecretKey } from '../../../contracts/s3/access-key-syntax.ts';
+import { parseCheckedJson, printCheckedJson } from '../../../contracts/storage/checked-json.ts';
 import type { AccessKey } from '../../access/credentials.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
-import { parseCheckedJson, printCheckedJson } from './checked-json.ts';
 import {
   wholeFileName as fileName,
   findSecrets,

@@ -6,12 +6,12 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { CopysetError } from '../../../base/errors.ts';
+import { parseCheckedJson, printCheckedJson } from '../../../contracts/storage/checked-json.ts';
 import { lowestFormatLevel, requireReleasedLevel } from '../../../contracts/storage/format-level.ts';
 import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { absoluteLocation } from '../../../contracts/storage/volume-location.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
-import { parseCheckedJson, printCheckedJson } from './checked-json.ts';
 
 /**
  * `path` is absolute. In the file, paths inside the data directory are relative to it, so that the directory can be

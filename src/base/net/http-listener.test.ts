@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { expect, onTestFinished, test } from 'vitest';
-import { listen, stopListening, urlOf } from './listener.ts';
+import { listen, stopListening, urlOf } from './http-listener.ts';
 
 test('silent connections do not keep out a health check', async () => {
   const server = await listen(async (_, response) => void response.end('ok'), { host: '127.0.0.1', port: 0 });

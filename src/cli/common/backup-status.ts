@@ -1,7 +1,7 @@
 /** The line of `status` about backups. */
 
-import { printDuration } from '../../../clients/terminal/print.ts';
-import { type BackupStatus, describeKeys, type RunStatus } from '../../../contracts/admin/backup-service.ts';
+import { printDuration } from '../../clients/terminal/print.ts';
+import { type BackupStatus, describeKeys, type RunStatus } from '../../contracts/admin/backup-service.ts';
 
 /** Returns an empty string if the store has no backups. */
 export function printBackups(backups: BackupStatus | undefined): string {

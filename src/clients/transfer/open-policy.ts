@@ -1,11 +1,11 @@
 /** Keeps targets and `export` from putting a private repository where another service would serve it to strangers. */
-import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import type { S3Path } from '../../../clients/s3/client.ts';
-import { isDenied } from '../../../clients/transfer/denied.ts';
-import type { Connection } from '../../../clients/transfer/transfer.ts';
-import { emptyContext } from '../../../contracts/policy/action.ts';
-import { parsePolicy } from '../../../contracts/policy/policy.ts';
-import { decide } from '../../../store/access/decide.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { emptyContext } from '../../contracts/policy/action.ts';
+import { parsePolicy } from '../../contracts/policy/policy.ts';
+import { decide } from '../../store/access/decide.ts';
+import type { S3Path } from '../s3/client.ts';
+import { isDenied } from './denied.ts';
+import type { Connection } from './transfer.ts';
 
 /** Rejects with `conflict` if the bucket's policy may let strangers read the path. The error names the `outcome`. */
 export async function refuseIfOpen(client: Connection, path: S3Path, outcome: string): Promise<void> {

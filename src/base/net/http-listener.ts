@@ -2,12 +2,12 @@
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { AddressInfo, ListenOptions, Socket } from 'node:net';
 import type { TlsOptions } from 'node:tls';
-import { systemClock } from '../../../base/clock.ts';
-import { CopysetError } from '../../../base/errors.ts';
-import { listenBacklog, paceHandshakes } from '../../../base/net/handshakes.ts';
-import { http } from '../../../base/net/node-http.ts';
-import { httpBudgetOf, joinTinyPieces } from '../../../base/net/read-budget.ts';
-import { isLoopback } from '../../../contracts/admin/wire.ts';
+import { isLoopback } from '../../contracts/admin/wire.ts';
+import { systemClock } from '../clock.ts';
+import { CopysetError } from '../errors.ts';
+import { listenBacklog, paceHandshakes } from './handshakes.ts';
+import { http } from './node-http.ts';
+import { httpBudgetOf, joinTinyPieces } from './read-budget.ts';
 
 export type Handler = (request: IncomingMessage, response: ServerResponse) => Promise<void>;
 
