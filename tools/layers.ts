@@ -87,6 +87,13 @@ export const modules: Readonly<Record<string, Module>> = {
       '`clients/admin` calls them, and `api/admin` serves them.',
     ],
   },
+  'contracts/options': {
+    imports: ['contracts/storage', 'contracts/s3', 'contracts/admin'],
+    purpose: [
+      'The options and the values that a server and the commands both understand.',
+      'It also reads the files with secrets that options name.',
+    ],
+  },
   'contracts/policy': {
     imports: ['contracts/admin'],
     purpose: [
@@ -466,6 +473,38 @@ export const modules: Readonly<Record<string, Module>> = {
       'It runs in the browser, and calls the admin API and the S3 API.',
     ],
   },
+  'cli/common': {
+    imports: ['clients/s3', 'clients/transfer', 'clients/admin', 'clients/terminal'],
+    purpose: [
+      'What the two kinds of commands share.',
+      'It connects to a store, reads arguments, and reports progress and errors.',
+    ],
+  },
+  'cli/client/scheduling': {
+    imports: [],
+    purpose: [
+      'Brings jobs to their data, as a client of the admin API.',
+      'It assigns files to workers, and has the scheduler extender for Kubernetes.',
+    ],
+  },
+  'cli/client': {
+    imports: [
+      'clients/s3',
+      'clients/webhdfs',
+      'clients/transfer',
+      'clients/hub',
+      'clients/admin',
+      'clients/balancer',
+      'clients/s3/cache',
+      'clients/terminal',
+      'cli/common',
+      'cli/client/scheduling',
+    ],
+    purpose: [
+      'The everyday commands, such as `cp`, `status` and `volume add`.',
+      'They call the S3 API and the admin API, and load nothing of the server.',
+    ],
+  },
   'cli/server/doctor': {
     imports: [
       'store/managed-etcd',
@@ -486,34 +525,25 @@ export const modules: Readonly<Record<string, Module>> = {
       'It checks a machine and its configuration, says how to fix what is wrong, and writes bug reports.',
     ],
   },
-  'cli/client/scheduling': {
-    imports: ['api/admin'],
-    purpose: [
-      'Brings jobs to their data, as a client of the admin API.',
-      'It assigns files to workers, and has the scheduler extender for Kubernetes.',
-    ],
-  },
-  cli: {
+  'cli/server': {
     imports: [
-      'clients/s3',
-      'clients/webhdfs',
-      'clients/transfer',
-      'clients/hub',
       'clients/admin',
-      'clients/balancer',
-      'clients/s3/cache',
       'clients/terminal',
-      'store/access',
       'store/startup',
       'store/managed-etcd',
       'api/s3',
       'features/backup',
-      'features/targets',
       'server',
-      'planner',
+      'cli/common',
       'cli/server/doctor',
-      'cli/client/scheduling',
     ],
+    purpose: [
+      'The commands that start, set up, examine or rescue a server, such as `serve` and `node join`.',
+      'They work on its data directory, its keys and its backups.',
+    ],
+  },
+  cli: {
+    imports: ['clients/terminal', 'planner', 'cli/common', 'cli/client', 'cli/server'],
     purpose: ['The `copyset` command line.', 'It parses arguments, runs a command and reports its errors.'],
   },
 };
@@ -533,6 +563,15 @@ export const siteLayers: readonly string[] = [
   'group',
   'replication.ts',
   'peers.ts',
+];
+
+/** These modules and all in clients/ work without a server. They import nothing else but `base` and `contracts`. */
+export const clientModules: readonly string[] = [
+  'planner',
+  'console',
+  'cli/common',
+  'cli/client/scheduling',
+  'cli/client',
 ];
 
 /** The innermost module that contains `path`, which is relative to src/. */

@@ -6,8 +6,8 @@ import { planCommands } from '../../planner/commands.ts';
 import { flagOf } from '../base/config/options.ts';
 import type { Environment, Given } from '../base/config/resolve.ts';
 import type { Command } from '../clients/terminal/command.ts';
+import { commands } from './all-commands.ts';
 import { optionsOf } from './command-options.ts';
-import { commands } from './program.ts';
 
 const withDirectory = [...commands, ...planCommands].filter(({ options }) => options.includes('dir'));
 let folder: string;

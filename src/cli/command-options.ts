@@ -18,7 +18,7 @@ import {
   resolveWithOrigins,
 } from '../base/config/resolve.ts';
 import type { Command, CommandContext } from '../clients/terminal/command.ts';
-import { rootKeyOf } from '../server/server-options.ts';
+import { rootKeyOf } from '../contracts/options/secret-files.ts';
 import { devOptionNames } from './server/commands/dev.ts';
 
 type CommandOptions = Resolved<OptionName> & Pick<CommandContext, 'configuredKey'>;

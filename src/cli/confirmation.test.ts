@@ -3,7 +3,8 @@ import { describe, expect, test } from 'vitest';
 import { CommandSandbox } from '../../test/support/command-sandbox.ts';
 import { runWithText } from '../../test/support/run-command.ts';
 import { testKey } from '../../test/support/s3-api.ts';
-import { commands, runProgram } from './program.ts';
+import { commands } from './all-commands.ts';
+import { runProgram } from './program.ts';
 
 /** The store does not exist, so a command that goes ahead fails with a message of its own. */
 function run(line: string, answer?: string) {

@@ -5,8 +5,8 @@ import type { OptionName } from '../base/config/options.ts';
 import { CopysetError } from '../base/errors.ts';
 import { type Call, type Command, type CommandContext, type ExitCode, exitCodes } from '../clients/terminal/command.ts';
 import { printLine } from '../clients/terminal/print.ts';
+import type { ConfirmedObjects } from './common/confirmed-objects.ts';
 import { toCommandError } from './common/report-error.ts';
-import type { ConfirmedObjects } from './confirmed-objects.ts';
 
 export async function runWithConfirmation(
   command: Command,
@@ -19,7 +19,9 @@ export async function runWithConfirmation(
   const silent = { ...context, confirm: async () => false };
   if (!question || readLine === undefined) return command.run(call, silent);
 
-  using confirmed = command.deletesLate ? new (await import('./confirmed-objects.ts')).ConfirmedObjects() : undefined;
+  using confirmed = command.deletesLate
+    ? new (await import('./common/confirmed-objects.ts')).ConfirmedObjects()
+    : undefined;
   const declined = new CopysetError('request.aborted', 'Nothing was changed.');
   const confirm = async (preview?: string) => {
     const before = await digestOf(command.atStake?.(call, silent));

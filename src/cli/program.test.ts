@@ -3,7 +3,7 @@ import { planCommands } from '../../planner/commands.ts';
 import { runWithText } from '../../test/support/run-command.ts';
 import { commandsOf } from '../clients/terminal/command.ts';
 import { headings } from '../clients/terminal/headings.ts';
-import { commands } from './program.ts';
+import { commands } from './all-commands.ts';
 
 const run = (line: string) => runWithText(line.split(' '));
 const headingsIn = (help: string) => help.match(/^\S.*(?=:$)/gm);

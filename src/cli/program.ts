@@ -12,105 +12,18 @@ import { type Command, commandsOf, type ExitCode, exitCodes, hasTopics } from '.
 import { headings } from '../clients/terminal/headings.ts';
 import { createOutput, escapingTerminal } from '../clients/terminal/print.ts';
 import type { Terminal } from '../clients/terminal/terminal.ts';
-import { balancerCommand } from './client/commands/balancer.ts';
-import { bench } from './client/commands/bench.ts';
-import { bucketCommands } from './client/commands/buckets.ts';
-import { cacheCommands } from './client/commands/cache.ts';
-import { checkpointCommit } from './client/commands/checkpoint-commit.ts';
-import { checkpointKeep } from './client/commands/checkpoint-keep.ts';
-import { checkpointRule } from './client/commands/checkpoint-rule.ts';
-import { checkpointLatest, checkpointLs } from './client/commands/checkpoints.ts';
-import { clockConfirm } from './client/commands/clock.ts';
-import { conflicts } from './client/commands/conflicts.ts';
-import { consoleCommand } from './client/commands/console.ts';
-import { edgeCommands } from './client/commands/edges.ts';
-import { exportCommand } from './client/commands/export.ts';
-import { failoverCommands } from './client/commands/failover.ts';
-import { hubCommands } from './client/commands/hub.ts';
-import { importCommand } from './client/commands/import.ts';
-import { keyCommands } from './client/commands/keys.ts';
-import { lifecycleExplain } from './client/commands/lifecycle.ts';
-import { lockCommands } from './client/commands/lock.ts';
-import { nodeCommands } from './client/commands/nodes.ts';
-import { objectCommands } from './client/commands/object.ts';
-import { roleCommands } from './client/commands/roles.ts';
-import { s3Commands } from './client/commands/s3.ts';
-import { schedulingCommands } from './client/commands/scheduling.ts';
-import { siteCommands } from './client/commands/sites.ts';
-import { follow, scrub, status } from './client/commands/status.ts';
-import { targetCommands } from './client/commands/targets.ts';
-import { undo } from './client/commands/undo.ts';
-import { unreplicated } from './client/commands/unreplicated.ts';
-import { volumeCommands } from './client/commands/volumes.ts';
-import { wait } from './client/commands/wait.ts';
-import { warmup } from './client/commands/warmup.ts';
+import { everydayCommands } from './client/everyday-commands.ts';
 import { optionsOf } from './command-options.ts';
 import { adminConnection } from './common/connect-admin.ts';
 import { reportError } from './common/report-error.ts';
 import { runWithConfirmation } from './confirmation.ts';
 import { fullHelp, shortHelp } from './help.ts';
-import { withAudit } from './server/audit-commands.ts';
-import { backupCommands } from './server/commands/backup/commands.ts';
-import { catalogCommands } from './server/commands/catalog.ts';
-import { configShow, configVerify } from './server/commands/config.ts';
-import { dev } from './server/commands/dev.ts';
-import { doctor } from './server/commands/doctor.ts';
-import { encryptionCommands } from './server/commands/encryption.ts';
-import { newNodeCommands } from './server/commands/new-nodes.ts';
-import { serve } from './server/commands/serve.ts';
 
-export const commands: readonly Command[] = [
-  dev,
-  serve,
-  configShow,
-  configVerify,
-  doctor,
-  status,
-  consoleCommand,
-  ...bucketCommands,
-  lifecycleExplain,
-  checkpointCommit,
-  checkpointLatest,
-  checkpointLs,
-  checkpointRule,
-  checkpointKeep,
-  ...keyCommands,
-  ...roleCommands,
-  ...s3Commands,
-  wait,
-  ...hubCommands,
-  ...lockCommands,
-  warmup,
-  ...schedulingCommands,
-  bench,
-  importCommand,
-  exportCommand,
-  ...targetCommands,
-  ...backupCommands,
-  ...encryptionCommands,
-  ...cacheCommands,
-  ...volumeCommands,
-  ...newNodeCommands,
-  ...nodeCommands,
-  balancerCommand,
-  ...siteCommands,
-  ...edgeCommands,
-  conflicts,
-  undo,
-  ...failoverCommands,
-  unreplicated,
-  ...objectCommands,
-  scrub,
-  follow,
-  ...catalogCommands,
-  clockConfirm,
-];
-
-/**
- * Returns the available commands. The planner is a separate workspace and is loaded only for `plan` and `help`, so
- * that other commands start quickly.
- */
+/** Loads only the commands that the arguments can mean, so that an everyday command starts quickly. */
 async function commandsFor(args: readonly string[]): Promise<readonly Command[]> {
+  const isNamed = ({ name }: Command) => name.split(' ').every((word, at) => args[at] === word);
+  if (everydayCommands.some(isNamed)) return everydayCommands;
+  const { commands } = await import('./all-commands.ts');
   if (args[0] !== 'plan' && args[0] !== 'help') return commands;
   const { planCommands } = await import('../../planner/commands.ts');
   return [...commands, ...planCommands];
@@ -144,7 +57,7 @@ async function runCommand(command: Command, { given, positional }: Line, termina
     for (const path of [values.stateDir, values.out]) if (path !== undefined) refuseUnexpandedPath(path);
     const output = createOutput(terminal, values.json);
     const call = { args: positional, options: values, origins };
-    return await runWithConfirmation(withAudit(command), call, {
+    return await runWithConfirmation(command, call, {
       terminal: escapingTerminal(terminal),
       output,
       ...adminConnection(command, { values, origins, given }, terminal),

@@ -3,12 +3,10 @@
 import { resolve } from 'node:path';
 import type { ServerValues } from '../base/config/server-values.ts';
 import { type InheritedValues, inheritedNames, scopes } from '../base/config/site-settings.ts';
-import { readValue, secretKey } from '../base/config/value.ts';
-import { isDamagedKey } from '../base/encryption/checked-text.ts';
 import { CopysetError } from '../base/errors.ts';
+import { readBackupKey, rootKeyOf } from '../contracts/options/secret-files.ts';
 import { absoluteLocation } from '../contracts/storage/volume-location.ts';
 import { checkBucketName, refuseReservedName } from '../store/object/names.ts';
-import { readSecret, readSecretText } from '../store/startup/secret-files.ts';
 import { checkAllowedDirectories } from './allowed-directories.ts';
 import { checkKeySettings } from './connect-keys.ts';
 import { managedOptions } from './managed-options.ts';
@@ -63,19 +61,6 @@ async function backupsOf(url: string | undefined, keyFile: string | undefined) {
   throw new CopysetError('request.invalid', `backup-url also needs backup-key-file. ${advice}`);
 }
 
-const minBackupKeyLength = 32;
-
-/** Rejects a short key, because anyone who can read the backups could guess it. */
-export async function readBackupKey(path: string): Promise<string> {
-  const key = (await readSecretText(path)).trimEnd();
-  if (isDamagedKey('backup', key))
-    throw new CopysetError('request.invalid', `the backup key in ${path} is damaged; restore the file from a copy`);
-  if (key.length >= minBackupKeyLength) return readValue(secretKey, key, path);
-  const problem = `the key in ${path} has fewer than ${minBackupKeyLength} characters`;
-  const advice = 'If it was cut off, restore it from a copy; `copyset backup create-key FILE` makes a new one';
-  throw new CopysetError('request.invalid', `${problem}. ${advice}`);
-}
-
 export function tlsOf({
   tlsCert: cert,
   tlsKey: key,
@@ -90,18 +75,4 @@ function adminTlsOf(cert: string | undefined, key: string | undefined, clientCa:
   if (cert !== undefined && key !== undefined) return { cert, key, clientCa };
   if (cert === undefined && key === undefined) return undefined;
   throw new CopysetError('request.invalid', 'TLS for the admin API needs both admin-tls-cert and admin-tls-key');
-}
-
-/** Returns the configured root key, or undefined if neither its id nor its secret is set. */
-export async function rootKeyOf(
-  options: Pick<ServerValues, 'rootAccessKeyId' | 'rootSecretKey' | 'rootSecretKeyFile'>,
-): Promise<ServerOptions['rootKey']> {
-  const { rootAccessKeyId: accessKeyId, rootSecretKeyFile: path, rootSecretKey } = options;
-  if (rootSecretKey !== undefined && path !== undefined)
-    throw new CopysetError('request.invalid', 'root-secret-key and root-secret-key-file are both set; remove one');
-  const secretAccessKey = path === undefined ? rootSecretKey : await readSecret(path);
-  if (accessKeyId === undefined && secretAccessKey === undefined) return undefined;
-  if (accessKeyId !== undefined && secretAccessKey !== undefined) return { accessKeyId, secretAccessKey };
-  const missing = accessKeyId === undefined ? 'root-access-key-id' : 'root-secret-key-file';
-  throw new CopysetError('request.invalid', `the root key is incomplete; also set ${missing}, or neither`);
 }

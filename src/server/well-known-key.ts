@@ -3,8 +3,8 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { address } from '../base/config/value.ts';
 import { throwIfBug } from '../base/errors.ts';
+import { isLoopback } from '../base/net/loopback.ts';
 import { type Issue, issue } from '../contracts/admin/issues.ts';
-import { isLoopback } from '../contracts/admin/wire.ts';
 import { isWellKnown } from '../contracts/s3/access-key-syntax.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
 import type { Feature, Host, Report } from '../store/admin/feature.ts';

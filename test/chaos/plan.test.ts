@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { planCommands } from '../../planner/commands.ts';
-import { commands } from '../../src/cli/program.ts';
+import { commands } from '../../src/cli/all-commands.ts';
 import { faults } from './faults/faults.ts';
 import { carelessArguments } from './operator/careless.ts';
 import { allCases, excludedCommands, operatorCommands } from './operator/commands.ts';

@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { planCommands } from '../../planner/commands.ts';
 import { flagOf } from '../../src/base/config/options.ts';
-import { commands } from '../../src/cli/program.ts';
+import { commands } from '../../src/cli/all-commands.ts';
 import { freePorts } from '../../tools/engines/child.ts';
 import { pythonTool } from '../api/s3/stock-clients/python-tool.ts';
 import { describeClient, output } from '../api/s3/stock-clients/support/presence.ts';

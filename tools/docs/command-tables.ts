@@ -5,7 +5,7 @@ import { byTopic, defaultText, flagOf, hasFlag, type OptionName, options } from 
 import { serverOptionNames } from '../../src/base/config/server-values.ts';
 import { scopes } from '../../src/base/config/site-settings.ts';
 import { variableOf } from '../../src/base/config/variables.ts';
-import { commands } from '../../src/cli/program.ts';
+import { commands } from '../../src/cli/all-commands.ts';
 import { type Command, commandsOf } from '../../src/clients/terminal/command.ts';
 import { headings } from '../../src/clients/terminal/headings.ts';
 import { markdownTable } from './table.ts';

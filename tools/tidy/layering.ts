@@ -1,6 +1,6 @@
 /** Checks that imports follow tools/layers.ts, and that no files import each other in a cycle. */
 import { driverFolders, driverUsers } from '../folder-rules.ts';
-import { folderOf, folders, moduleOf, modules, siteLayers } from '../layers.ts';
+import { clientModules, folderOf, folders, moduleOf, modules, siteLayers } from '../layers.ts';
 import { isTestCode, isWithin, productPath, type Rule, type Source, type Violation } from './source.ts';
 
 export const layering: Rule = (sources) => sources.filter((source) => !isTestCode(source.path)).flatMap(checkImports);
@@ -48,6 +48,10 @@ function problemOfFolders(module: string, imported: string): string | undefined 
   const order = Object.keys(folders);
   if (order.includes(to) && order.indexOf(to) < order.indexOf(from)) {
     return `${from}/ may not import ${to}/: a folder imports only the folders below it`;
+  }
+  const isForClients = ['base', 'contracts', 'clients'].includes(to) || clientModules.includes(imported);
+  if (clientModules.includes(module) && !isForClients) {
+    return `${module} may not import ${imported}: it works without a server, so move the code down`;
   }
   const isEdgeUsingSites = module === 'features/edge' && imported === 'features/sites';
   if (from === 'features' && to === 'features' && !isEdgeUsingSites) {

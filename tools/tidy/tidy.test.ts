@@ -67,6 +67,12 @@ describe('layers', () => {
     ]);
   });
 
+  test.each(['store/object', 'api/s3', 'server', 'cli/server'])('an everyday command may not import %s', (module) => {
+    expect(messages('src/cli/client/x.ts', `import type { A } from '../../${module}/x.ts';`)).toEqual([
+      expect.stringContaining('it works without a server'),
+    ]);
+  });
+
   test('a layer of the sites imports only the layers and the contracts below it, even for types', () => {
     const check = (from: string, to: string) =>
       messages(`src/features/sites/${from}`, `import type { A } from '${to}';`);

@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage } from 'node:http';
 import { CopysetError } from '../../base/errors.ts';
-import { isLoopback } from '../../contracts/admin/wire.ts';
+import { isLoopback } from '../../base/net/loopback.ts';
 import { HeaderFields } from '../s3/request.ts';
 import type { Client, TrustedProxies } from '../s3/trusted-proxies.ts';
 import { peerOf } from '../s3/trusted-proxies.ts';

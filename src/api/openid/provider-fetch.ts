@@ -2,7 +2,7 @@
 import { Agent, fetch } from 'undici';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { isLoopback } from '../../contracts/admin/wire.ts';
+import { isLoopback } from '../../base/net/loopback.ts';
 
 export type ProviderFetch = (url: string, init?: ProviderRequest) => Promise<Response>;
 

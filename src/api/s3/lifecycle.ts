@@ -8,10 +8,11 @@ import { hex, utf8 } from '../../base/bytes.ts';
 import { sha256 } from '../../base/hash/hash.ts';
 import { parseIsoTime } from '../../base/text/iso-time.ts';
 import { dayMs } from '../../base/units.ts';
+import type { XmlFields } from '../../contracts/s3/write-xml.ts';
 import type { LifecycleRule } from '../../store/object/lifecycle-info.ts';
 import { s3Error } from './errors.ts';
 import { isoTime } from './fields/values.ts';
-import { parsingXml, type XmlElement, type XmlFields } from './xml.ts';
+import { parsingXml, type XmlElement } from './xml.ts';
 
 const maxRules = 1000;
 const maxIdLength = 255;

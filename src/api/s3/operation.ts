@@ -12,6 +12,7 @@ import type { PooledBuffer } from '../../base/streams/byte-source.ts';
 import type { Requester } from '../../base/teams/fair-shares.ts';
 import type { Action, ConditionValues, Resource } from '../../contracts/policy/action.ts';
 import type { WriteOrigin } from '../../contracts/s3/notifications.ts';
+import { writeErrorXml, writeXml, type XmlFields, xmlPieces } from '../../contracts/s3/write-xml.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import type { ObjectReader, ObjectStore } from '../../store/object/store.ts';
 import type { BeginAccessChange } from './access-changes.ts';
@@ -19,7 +20,6 @@ import type { Payload } from './body.ts';
 import type { S3Failure } from './errors.ts';
 import { LateHeaders } from './late-headers.ts';
 import type { BucketTarget, HeaderFields, ObjectTarget, ServiceTarget, Target } from './request.ts';
-import { writeErrorXml, writeXml, type XmlFields, xmlPieces } from './xml.ts';
 
 type Method = 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE';
 

@@ -1,8 +1,9 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../base/bytes.ts';
+import { escapeXml, writeXml } from '../../contracts/s3/write-xml.ts';
 import { toFailure } from './errors.ts';
-import { escapeXml, readShortXml, writeXml } from './xml.ts';
+import { readShortXml } from './xml.ts';
 
 function read(text: string, root = 'R') {
   return readShortXml([utf8(text)], root);

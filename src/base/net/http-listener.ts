@@ -2,10 +2,10 @@
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { AddressInfo, ListenOptions, Socket } from 'node:net';
 import type { TlsOptions } from 'node:tls';
-import { isLoopback } from '../../contracts/admin/wire.ts';
 import { systemClock } from '../clock.ts';
 import { CopysetError } from '../errors.ts';
 import { listenBacklog, paceHandshakes } from './handshakes.ts';
+import { isLoopback } from './loopback.ts';
 import { http } from './node-http.ts';
 import { httpBudgetOf, joinTinyPieces } from './read-budget.ts';
 

@@ -3,10 +3,16 @@
 import { CopysetError } from '../../base/errors.ts';
 import type { CommandContext } from '../../clients/terminal/command.ts';
 import type { BackupLocation, SnapshotChoice } from '../../contracts/admin/backup-service.ts';
+import { readBackupKey } from '../../contracts/options/secret-files.ts';
 import { absoluteLocation } from '../../contracts/storage/volume-location.ts';
-import { readBackupKey } from '../../server/server-options.ts';
 import { locationOnServer } from './connect-admin.ts';
 import { parseTime } from './parse-time.ts';
+
+export const urlArgument = {
+  name: 'url',
+  text: 'directory, or URL of S3 or HDFS; by default the `backup-url` of the running store',
+  optional: true,
+};
 
 /** The options that name the keys of encrypted objects. */
 export const keyOptions = ['masterKeyFile', 'kmsUrl', 'kmsTokenFile'] as const;

@@ -1,7 +1,12 @@
-/** The line of `status` about backups. */
+/** Prints the state of the backups and their snapshots. */
 
-import { printDuration } from '../../clients/terminal/print.ts';
-import { type BackupStatus, describeKeys, type RunStatus } from '../../contracts/admin/backup-service.ts';
+import { type Column, printBytes, printCount, printDuration } from '../../clients/terminal/print.ts';
+import {
+  type BackupStatus,
+  describeKeys,
+  type RunStatus,
+  type SnapshotStatus,
+} from '../../contracts/admin/backup-service.ts';
 
 /** Returns an empty string if the store has no backups. */
 export function printBackups(backups: BackupStatus | undefined): string {
@@ -23,3 +28,18 @@ export function describeNeeds({ neededKeys }: BackupStatus): string {
     ? 'keys that are unknown until the next pruning'
     : describeKeys(neededKeys) || 'no key';
 }
+
+export const snapshotColumns: readonly Column<SnapshotStatus>[] = [
+  { head: 'SNAPSHOT', cell: ({ id }) => id.slice(0, 8) },
+  { head: 'TIME', cell: ({ atMs }) => new Date(atMs).toISOString().replace(/\.\d+/, '') },
+  { head: 'VERSIONS', cell: ({ versions }) => printCount(versions), right: true },
+  { head: 'SIZE', cell: ({ bytes, scope }) => (scope === 'store' ? printBytes(bytes) : 'no data'), right: true },
+  { head: 'ADDED', cell: ({ addedBytes }) => printBytes(addedBytes), right: true },
+  { head: 'UNREADABLE', cell: ({ unreadable }) => printCount(unreadable), right: true },
+  { head: 'SERIES', cell: ({ series }) => series.slice(0, 8) },
+  { head: 'STORE', cell: ({ storeId }) => storeId },
+  {
+    head: 'NEEDS KEYS',
+    cell: ({ neededKeys }) => (neededKeys === undefined ? 'unknown' : neededKeys.join() || 'none'),
+  },
+];

@@ -7,14 +7,16 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import type { OptionName } from '../../base/config/options.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { isLoopback } from '../../base/net/loopback.ts';
 import { systemRandom } from '../../base/random.ts';
+import { readTextFile } from '../../base/text/text-file.ts';
 import type { S3ClientOptions, S3Credentials } from '../../clients/s3/client.ts';
 import type { Call, CommandContext } from '../../clients/terminal/command.ts';
 import { withExactKeys } from '../../clients/transfer/exact-keys.ts';
 import type { Connection } from '../../clients/transfer/transfer.ts';
 import type { StoreStatus } from '../../contracts/admin/contract.ts';
 import { countDevNodes } from '../../contracts/admin/dev-site.ts';
-import { isLoopback } from '../../contracts/admin/wire.ts';
+import { keyOfDirectory } from '../../contracts/admin/root-key-file.ts';
 import { storeFlags } from './connect-admin.ts';
 import { environmentKey, missingKeys, sharedKeys } from './environment-key.ts';
 import { fencesOf } from './lock-variables.ts';
@@ -109,9 +111,10 @@ async function clientCertificate({
   if (clientCert === undefined && clientKey === undefined) return {};
   if (clientCert === undefined || clientKey === undefined)
     throw new CopysetError('request.invalid', 'a client certificate needs both client-cert and client-key');
-  const { readCertificate } = await import('../../api/s3/http/certificate-files.ts');
-  const { cert, key } = await readCertificate({ cert: clientCert, key: clientKey });
-  return { clientCertificate: { cert, key } };
+  const { checkKeyPair } = await import('../../base/net/key-pair.ts');
+  const pair = { cert: await readTextFile(clientCert), key: await readTextFile(clientKey) };
+  checkKeyPair(pair, { cert: clientCert, key: clientKey });
+  return { clientCertificate: pair };
 }
 
 /** Returns the endpoint that a flag or a variable names, unless a flag names a store instead. */
@@ -203,7 +206,6 @@ async function remoteStore(
 
 /** Returns the root key from the configuration or the data directory, or else the access key from the environment. */
 async function keyOfStore(dir: string, { configuredKey, terminal }: CommandContext): Promise<S3Credentials> {
-  const { keyOfDirectory } = await import('../../store/startup/directory/root-key.ts');
   return (await configuredKey()) ?? (await keyOfDirectory(dir)) ?? sharedKeys(terminal) ?? missingKeys(dir);
 }
 

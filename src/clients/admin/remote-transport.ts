@@ -3,9 +3,9 @@ import type { IncomingMessage } from 'node:http';
 import { hex } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { isLoopback } from '../../base/net/loopback.ts';
 import { http } from '../../base/net/node-http.ts';
 import { systemRandom } from '../../base/random.ts';
-import { isLoopback } from '../../contracts/admin/wire.ts';
 import type { RemoteAdmin } from './remote-admin.ts';
 import type { AdminRequest, Transport } from './transport.ts';
 

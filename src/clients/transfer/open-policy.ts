@@ -1,8 +1,9 @@
 /** Keeps targets and `export` from putting a private repository where another service would serve it to strangers. */
+
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
-import { emptyContext } from '../../contracts/policy/action.ts';
-import { parsePolicy } from '../../contracts/policy/policy.ts';
-import { decide } from '../../store/access/decide.ts';
+import { emptyContext, withValues } from '../../contracts/policy/action.ts';
+import { effectOf, parsePolicy } from '../../contracts/policy/policy.ts';
+import { StepBudget } from '../../contracts/policy/step-budget.ts';
 import type { S3Path } from '../s3/client.ts';
 import { isDenied } from './denied.ts';
 import type { Connection } from './transfer.ts';
@@ -26,8 +27,9 @@ function mayOpen(text: string, resource: S3Path): boolean {
     const statements = parsed.statements
       .filter(({ effect, conditions }) => effect === 'Allow' || conditions.length === 0)
       .map((statement) => ({ ...statement, conditions: [] }));
-    const rules = { resource, policy: { ...parsed, statements }, context: emptyContext };
-    return decide({ kind: 'anonymous' }, 's3:GetObject', rules) === 'allow';
+    const context = Object.assign(withValues(emptyContext, emptyContext), { steps: new StepBudget() });
+    const request = { action: 's3:GetObject', resource, principal: undefined, context } as const;
+    return effectOf({ ...parsed, statements }, request) === 'Allow';
   } catch (error) {
     throwIfBug(error);
     return true;

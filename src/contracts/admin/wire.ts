@@ -1,8 +1,3 @@
-/**
- * The format of admin responses. A single value is sent as a JSON body with status 200. A stream consists of JSON lines
- * and ends with `end` or `error`; a stream that has neither was interrupted. Any other status has the body `{"error":
- * ...}`.
- */
 import { toCopysetError, type WireError } from '../../base/errors.ts';
 
 export type Line = { readonly value: unknown } | { readonly end: true } | { readonly error: WireError };
@@ -19,9 +14,4 @@ export function statusOf(error: unknown): number {
   if (code === 'not_found') return 404;
   if (code === 'request.too_large') return 413;
   return { request: 400, retry: 503, wait: 503, repair: 500, bug: 500 }[kind];
-}
-
-/** Whether a host name or address is this machine. Only then may calls travel without TLS. */
-export function isLoopback(host: string): boolean {
-  return host === 'localhost' || /^127(\.\d{1,3}){3}$/.test(host) || /^(::1|\[::1\])$/.test(host);
 }

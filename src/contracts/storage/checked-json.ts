@@ -1,7 +1,7 @@
 /** JSON files with a checksum in their first member. An operator who writes or edits such a file leaves it out. */
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import { crc32c } from '../../base/hash/hash.ts';
-import { firstCheckedLevel } from '../../store/kv/checksum.ts';
+import { firstCheckedLevel } from './format-level.ts';
 
 /** A file of a level without checksums gets none, because its release would keep that when it changes the file. */
 export function printCheckedJson(content: Readonly<Record<string, unknown>>): Uint8Array {

@@ -48,3 +48,6 @@ export function earlierFormatError(what: string, details: Readonly<Record<string
     details: { ...details, hint },
   });
 }
+
+/** The first format level at which the drivers store checksums. */
+export const firstCheckedLevel = 11;

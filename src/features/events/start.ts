@@ -5,8 +5,9 @@ import { systemClock } from '../../base/clock.ts';
 import { eventOptions, type WebhookSpec } from '../../base/config/event-options.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
+import { readSecret } from '../../contracts/options/secret-files.ts';
 import type { Feature, Host } from '../../store/admin/feature.ts';
-import { ensureSecretFile, readSecret, secretPath } from '../../store/startup/secret-files.ts';
+import { ensureSecretFile, secretPath } from '../../store/startup/secret-files.ts';
 import { Notifier } from './notifier.ts';
 
 export type EventSettings = {

@@ -5,9 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
 import { type AdminClient, connectAdmin } from '../../clients/admin/client.ts';
-import { refuseOtherFileOwner } from '../../store/startup/directory/file-owner.ts';
-import { serverOptions } from '../server-options.ts';
-import { resolveSettings, type StoreSettings } from './settings.ts';
+import type { StoreSettings } from './settings.ts';
 
 export type StartOptions = StoreSettings & {
   /**
@@ -40,11 +38,15 @@ export type Server = AsyncDisposable & {
  * listens on a free port of 127.0.0.1. If the start fails, it rejects with a `CopysetError` and leaves nothing running.
  */
 export async function startServer({ directory, onLog, signal, ...settings }: StartOptions = {}): Promise<Server> {
+  // A program that uses only the admin client loads nothing of the server.
+  const { resolveSettings } = await import('./settings.ts');
+  const { serverOptions } = await import('../server-options.ts');
+  const { refuseOtherFileOwner } = await import('../../store/startup/directory/file-owner.ts');
   const values = resolveSettings(settings);
   await using starting = new AsyncDisposableStack();
   const options = await serverOptions({ ...values, dir: directory ?? (await makeTemporaryDirectory(starting)) });
   await refuseOtherFileOwner(options.directory);
-  const { startServer: start } = await import('../start.ts'); // users of the admin client do not load the server
+  const { startServer: start } = await import('../start.ts');
   const server = await start(
     { ...options, createsMasterKey: options.catalog === undefined, logTo: lineSink(onLog) },
     { signal },

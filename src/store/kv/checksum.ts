@@ -13,9 +13,6 @@ export const checksumBytes = 4;
 /** An operator needs the whole key to repair the record. Only a damaged key is longer than this. */
 const maxShownKeyBytes = 2048;
 
-/** The first format level at which the drivers store checksums. */
-export const firstCheckedLevel = 11;
-
 /** A driver refuses a database without checksums with this error, before it writes anything. */
 export function uncheckedError(what: string): CopysetError {
   return earlierFormatError(what, { layout: 'unchecked' });

@@ -4,9 +4,9 @@ import { once } from 'node:events';
 import { createServer, isIPv6 } from 'node:net';
 import { type Address, address } from '../../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { isLoopback } from '../../base/net/loopback.ts';
 import { isWildcard, machineAddresses, ownHost } from '../../base/net/own-address.ts';
 import { systemRandom } from '../../base/random.ts';
-import { isLoopback } from '../../contracts/admin/wire.ts';
 import type { NodeAddresses } from '../catalog/records/site.ts';
 import type { NodeSettings } from '../cluster/open-node.ts';
 

@@ -1,22 +1,10 @@
-/** Reads and creates the files in which an operator keeps secrets. */
+/** Creates the files in which an operator keeps secrets. */
 
 import { resolve } from 'node:path';
 import { utf8 } from '../../base/bytes.ts';
-import { readValue, secretKey } from '../../base/config/value.ts';
-import { readTextFile } from '../../base/text/text-file.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../disk/whole-file.ts';
 import { makeDirectory } from './directory/make-directory.ts';
-
-/** Reads a secret key from a file, without the trailing newline that editors and secret stores add. */
-export async function readSecret(path: string): Promise<string> {
-  return readValue(secretKey, (await readSecretText(path)).trimEnd(), path);
-}
-
-/** Reads the file without checking its content. */
-export function readSecretText(path: string): Promise<string> {
-  return readTextFile(path, { advice: 'If it is lost, restore it from a copy' });
-}
 
 /** Returns the absolute path of a secret in a directory that has one file for each secret. */
 export function secretPath(directory: string, name: string): string {

@@ -4,7 +4,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setDefaultCACertificates } from 'node:tls';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { commands } from '../../../src/cli/program.ts';
+import { commands } from '../../../src/cli/all-commands.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { writeIamExport } from '../../support/iam-export.ts';
 import { runCommand } from '../../support/run-command.ts';

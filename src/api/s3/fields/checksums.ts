@@ -6,10 +6,11 @@ import {
   isCombinable,
   type ObjectChecksum,
 } from '../../../contracts/s3/checksum.ts';
+import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
 import type { ObjectInfo, UploadChecksum } from '../../../store/object/store.ts';
 import { s3Error } from '../errors.ts';
 import type { HeaderFields } from '../request.ts';
-import type { XmlElement, XmlFields } from '../xml.ts';
+import type { XmlElement } from '../xml.ts';
 import { base64, strictBase64 } from './values.ts';
 
 type ChecksumType = ObjectChecksum['type'];

@@ -4,7 +4,7 @@
  */
 
 import { utf8 } from '../../../base/bytes.ts';
-import { isLoopback } from '../../../contracts/admin/wire.ts';
+import { isLoopback } from '../../../base/net/loopback.ts';
 import type { Reply } from '../operation.ts';
 import { bucketOfHost, type RequestHead } from '../request.ts';
 

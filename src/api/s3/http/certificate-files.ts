@@ -3,10 +3,11 @@
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { BackgroundJob, JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import { readAuthorities } from '../../../base/net/authorities-file.ts';
+import { checkKeyPair } from '../../../base/net/key-pair.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { readTextFile } from '../../../base/text/text-file.ts';
 import { findFlaw } from './certificate-flaws.ts';
-import { type Certificate, checkCertificate } from './http-server.ts';
+import { type Certificate, contextOptions } from './http-server.ts';
 
 export type CertificateFiles = {
   readonly cert: string;
@@ -24,12 +25,7 @@ export async function readCertificate(files: CertificateFiles): Promise<Certific
     key: await readTextFile(key),
     clientCa: clientCa === undefined ? undefined : await readAuthorities(clientCa),
   };
-  try {
-    checkCertificate(certificate);
-  } catch (cause) {
-    const reason = (cause as Error).message;
-    throw new CopysetError('request.invalid', `${cert} and ${key} are not a valid pair: ${reason}`, { cause });
-  }
+  checkKeyPair({ ...contextOptions(certificate), ...certificate }, files);
   return certificate;
 }
 

@@ -8,7 +8,7 @@ export type Flaw = { readonly file: 'cert' | 'clientCa'; readonly problem: strin
 
 /**
  * Only the server's own certificate is judged, because clients can often do without the others in its chain. Its
- * signature can be checked only if the chain has its issuer. Both arguments must have passed `checkCertificate`.
+ * signature can be checked only if the chain has its issuer. Both arguments must have passed `checkKeyPair`.
  */
 export function findFlaw({ cert, clientCa = '' }: Certificate, previous?: Certificate): Flaw | undefined {
   const [own, nowMs] = [new X509Certificate(cert), systemClock.wallMs()];

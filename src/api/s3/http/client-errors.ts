@@ -5,10 +5,10 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { writeErrorXml } from '../../../contracts/s3/write-xml.ts';
 import type { RequestId } from '../../../contracts/storage/ids.ts';
 import { s3Error, toFailure } from '../errors.ts';
 import type { S3Limits } from '../limits.ts';
-import { writeErrorXml } from '../xml.ts';
 import type { S3Log } from './request-record.ts';
 
 /** An error code and reason, as llhttp reports them. */

@@ -10,6 +10,7 @@ import { isHeaderName, isHeaderValue } from '../../../base/net/header-syntax.ts'
 import { runRequest } from '../../../base/teams/current-team.ts';
 import type { Requester } from '../../../base/teams/fair-shares.ts';
 import { splitTarget } from '../../../contracts/s3/sigv4/canonical.ts';
+import { declaration } from '../../../contracts/s3/write-xml.ts';
 import type { CorsHeaders } from '../cors.ts';
 import { planInsteadOf } from '../edge-requests.ts';
 import { s3Error, toFailure } from '../errors.ts';
@@ -18,7 +19,6 @@ import { explainMinioPath, refuseMinioExtension } from '../minio-requests.ts';
 import { errorReply, type Reply } from '../operation.ts';
 import type { HeaderFields, RequestHead } from '../request.ts';
 import { isStsRequest, stsErrorReply } from '../sts/protocol.ts';
-import { declaration } from '../xml.ts';
 import { landingReply } from './browser-landing.ts';
 import { serveAtEdge } from './handlers/edge.ts';
 import { serveForm } from './handlers/form.ts';

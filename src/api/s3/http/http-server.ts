@@ -10,15 +10,9 @@
  * - The memory that one connection can use is limited, and no client can use up connections or memory for the others.
  */
 
-import { constants, createPrivateKey, X509Certificate } from 'node:crypto';
+import { constants } from 'node:crypto';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
-import {
-  createSecureContext,
-  DEFAULT_CIPHERS,
-  type SecureContextOptions,
-  type TlsOptions,
-  Server as TlsServer,
-} from 'node:tls';
+import { DEFAULT_CIPHERS, type SecureContextOptions, type TlsOptions, Server as TlsServer } from 'node:tls';
 import { assert } from '../../../base/assert.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
@@ -239,16 +233,6 @@ export type Certificate = {
   /** If set, clients need a certificate that one of these authorities signed. */
   readonly clientCa?: string | undefined;
 };
-
-/** Throws if any of the PEM texts is invalid, or if the key does not belong to the certificate. */
-export function checkCertificate(certificate: Certificate): void {
-  createSecureContext(contextOptions(certificate));
-  // That call ignores empty texts, and compares the key only with a certificate of the same type.
-  const { cert, key } = certificate;
-  if (cert === '' || key === '') throw new CopysetError('request.invalid', 'the certificate or the key is empty');
-  if (!new X509Certificate(cert).checkPrivateKey(createPrivateKey(key)))
-    throw new CopysetError('request.invalid', 'the key does not belong to the certificate');
-}
 
 /**
  * These are Node's ciphers, but AES-128 comes first, as it does for TLS 1.2. It takes a quarter less time than AES-256.

@@ -6,6 +6,7 @@
 import { totalBytes } from '../../../base/bytes.ts';
 import type { Action, ConditionValues } from '../../../contracts/policy/action.ts';
 import { type CannedAcl, cannedAcls, type ObjectOwnership, objectOwnerships } from '../../../contracts/s3/acl.ts';
+import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
 import { isPublicAcl } from '../../../store/access/decide.ts';
 import type { BucketInfo } from '../../../store/object/store.ts';
 import { readDocument } from '../body.ts';
@@ -23,7 +24,7 @@ import {
   xmlReply,
 } from '../operation.ts';
 import type { BucketTarget, HeaderFields, ObjectTarget } from '../request.ts';
-import { readXml, type XmlElement, type XmlFields } from '../xml.ts';
+import { readXml, type XmlElement } from '../xml.ts';
 
 const getBucketAcl = {
   name: 'GetBucketAcl',

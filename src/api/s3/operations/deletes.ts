@@ -4,6 +4,7 @@ import { mapBounded } from '../../../base/async/promises.ts';
 import { Steps } from '../../../base/async/steps.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
 import type { Deletion } from '../../../store/object/store.ts';
 import { readDocument } from '../body.ts';
 import { accessDenied, s3Error, toFailure } from '../errors.ts';
@@ -20,7 +21,7 @@ import {
   type Operation,
 } from '../operation.ts';
 import { type BucketTarget, keyFromBytes, type ObjectTarget } from '../request.ts';
-import { readXml, type XmlElement, type XmlFields } from '../xml.ts';
+import { readXml, type XmlElement } from '../xml.ts';
 import { conditionPermissions, etagPermissions, writeConditionValues } from './permissions.ts';
 
 /** DELETE /bucket/key. Deleting a missing object succeeds. */

@@ -2,6 +2,7 @@
 
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import type { ConditionValues } from '../../../contracts/policy/action.ts';
+import { elements, escapeXml, WrittenXml, type XmlFields } from '../../../contracts/s3/write-xml.ts';
 import type {
   ListedObject,
   ListPage,
@@ -17,7 +18,6 @@ import { countField, isoTimes, nameEncoding, owner } from '../fields/values.ts';
 import { type AnyOperation, type Call, longXmlReply, type Operation } from '../operation.ts';
 import { listVisible, requireNoRevisions } from '../private-repositories.ts';
 import type { BucketTarget } from '../request.ts';
-import { elements, escapeXml, WrittenXml, type XmlFields } from '../xml.ts';
 
 const maxKeys = { min: 0, max: 1000, default: 1000 };
 

@@ -3,6 +3,7 @@
 import { type Computation, mapping } from '../../../base/async/computation.ts';
 import { computeInSteps } from '../../../base/async/steps.ts';
 import { isCopysetError } from '../../../base/errors.ts';
+import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
 import type { Announcement } from '../../../store/object/announcement.ts';
 import type {
   CompletedPart,
@@ -66,7 +67,7 @@ import {
 } from '../operation.ts';
 import { listVisible } from '../private-repositories.ts';
 import type { BucketTarget, ObjectTarget } from '../request.ts';
-import { readXml, type XmlElement, type XmlFields } from '../xml.ts';
+import { readXml, type XmlElement } from '../xml.ts';
 import { aclPermissions, newObjectAcl } from './acl.ts';
 import { groupingValues, prefixElements } from './listings.ts';
 import {

@@ -5,11 +5,12 @@
 import { hex, utf8 } from '../../../base/bytes.ts';
 import { sha256 } from '../../../base/hash/hash.ts';
 import { coversEvent, eventNames, type NotificationRule, rulesOverlap } from '../../../contracts/s3/notifications.ts';
+import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
 import { readDocument } from '../body.ts';
 import { s3Error } from '../errors.ts';
 import { type AnyOperation, emptyReply, type Operation, xmlReply } from '../operation.ts';
 import type { BucketTarget } from '../request.ts';
-import { readXml, type XmlElement, type XmlFields } from '../xml.ts';
+import { readXml, type XmlElement } from '../xml.ts';
 
 const getBucketNotificationConfiguration = {
   name: 'GetBucketNotificationConfiguration',

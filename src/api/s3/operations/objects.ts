@@ -1,6 +1,7 @@
 /** Writes and reads objects. */
 
 import { isCopysetError } from '../../../base/errors.ts';
+import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
 import { requireCustomerKey } from '../../../store/object/encryption/content-keys.ts';
 import { resolveReadRange } from '../../../store/object/info.ts';
 import type { ObjectInfo, ObjectReader, RangeRequest, ReadRange } from '../../../store/object/store.ts';
@@ -48,7 +49,6 @@ import {
 } from '../fields/values.ts';
 import { type AnyOperation, type Call, emptyReply, type Operation, type Reply, xmlReply } from '../operation.ts';
 import { type HeaderFields, headerValue, type ObjectTarget } from '../request.ts';
-import type { XmlFields } from '../xml.ts';
 import { aclPermissions, newObjectAcl } from './acl.ts';
 import { conditionPermissions, newObjectValues } from './permissions.ts';
 import { headerTags, tagPermissions } from './tagging.ts';

@@ -2,6 +2,7 @@
 
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { percentDecode, queryPairs } from '../../../contracts/s3/sigv4/canonical.ts';
+import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
 import type { Tags } from '../../../store/object/store.ts';
 import { readDocument } from '../body.ts';
 import { accessDenied, s3Error } from '../errors.ts';
@@ -16,7 +17,7 @@ import {
   xmlReply,
 } from '../operation.ts';
 import type { BucketTarget, HeaderFields, ObjectTarget } from '../request.ts';
-import { readShortXml, readXml, type XmlElement, type XmlFields } from '../xml.ts';
+import { readShortXml, readXml, type XmlElement } from '../xml.ts';
 
 const getBucketTagging = {
   name: 'GetBucketTagging',

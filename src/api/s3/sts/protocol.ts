@@ -3,10 +3,10 @@
  * endpoint setting serves both. Source: AWS Security Token Service API reference, version 2011-06-15.
  */
 import type { CopysetError } from '../../../base/errors.ts';
+import { writeXml, type XmlFields } from '../../../contracts/s3/write-xml.ts';
 import { type S3Code, type S3Failure, s3Error, toFailure } from '../errors.ts';
 import { type Reply, textReply } from '../operation.ts';
 import type { RequestHead } from '../request.ts';
-import { writeXml, type XmlFields } from '../xml.ts';
 
 const nameSpace = 'https://sts.amazonaws.com/doc/2011-06-15/';
 

@@ -9,6 +9,7 @@ import { copiesOf } from '../../../base/streams/byte-stages.ts';
 import { assignRequestTo } from '../../../base/teams/current-team.ts';
 import { StepBudget } from '../../../contracts/policy/step-budget.ts';
 import { splitTarget } from '../../../contracts/s3/sigv4/canonical.ts';
+import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
 import {
   type FoundRole,
   findRole,
@@ -30,7 +31,6 @@ import type { RequestHead } from '../request.ts';
 import { contextOf } from '../sender-context.ts';
 import { type Authenticated, Authenticator } from '../signature/authenticate.ts';
 import type { Client } from '../trusted-proxies.ts';
-import type { XmlFields } from '../xml.ts';
 import { stsError, stsReply } from './protocol.ts';
 
 export type StsCall = CallOptions & {

@@ -3,13 +3,13 @@
  * no keys, and no names of hosts, buckets, objects or cache tiers.
  */
 import { arch, availableParallelism, cpus, platform, totalmem } from 'node:os';
+import { isLoopback } from '../../../base/net/loopback.ts';
 import { sh } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { MiB } from '../../../base/units.ts';
 import { version } from '../../../base/version.ts';
 import { type Column, printBytes, printCount, printTable } from '../../../clients/terminal/print.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
-import { isLoopback } from '../../../contracts/admin/wire.ts';
 import { type Measurement, rangeBytes, type Sizes, shardCount } from './workloads.ts';
 
 const busyShare = 0.85;

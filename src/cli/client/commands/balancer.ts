@@ -10,7 +10,7 @@ import { describePool } from '../../../clients/balancer/pool.ts';
 import { type WatchEvent, watch } from '../../../clients/balancer/watch.ts';
 import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
 import type { Output } from '../../../clients/terminal/print.ts';
-import { stopSignal } from '../../server/serving.ts';
+import { stopSignal } from '../../common/catch-interrupts.ts';
 
 const balancers = new Map<string, Balancer>(Object.entries({ nginx, haproxy, lvs }));
 

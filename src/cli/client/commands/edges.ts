@@ -1,8 +1,6 @@
-/** The `copyset edge` commands, and what `status` and `warmup` do for edges. */
+/** The commands with which a site manages its edges, and what `status` and `warmup` do for edges. */
 
-import { resolve } from 'node:path';
 import { systemClock } from '../../../base/clock.ts';
-import { printAddress } from '../../../base/config/value.ts';
 import { sh } from '../../../base/shell.ts';
 import {
   type Command,
@@ -12,16 +10,12 @@ import {
   exitCodes,
 } from '../../../clients/terminal/command.ts';
 import { describeFleets } from '../../../clients/terminal/describe-fleet.ts';
-import { describeFront } from '../../../clients/terminal/describe-front.ts';
 import { describeSaved } from '../../../clients/terminal/describe-links.ts';
-import { type Column, printBytes, printDuration, printTable } from '../../../clients/terminal/print.ts';
-import { isEdgeDirectory } from '../../../contracts/admin/edge-directory.ts';
-import type { EdgeStatus, StatusAtEdge, Warmup } from '../../../contracts/admin/edge-service.ts';
-import { tlsOf } from '../../../server/server-options.ts';
+import { type Column, printBytes, printDuration } from '../../../clients/terminal/print.ts';
+import type { EdgeStatus, Warmup } from '../../../contracts/admin/edge-service.ts';
+import { printAtEdge } from '../../common/at-edge.ts';
 import { followProgress } from '../../common/progress.ts';
 import { adviceOf, type Printing } from '../../common/store-advice.ts';
-import { serveDefaults } from '../../server/commands/serve.ts';
-import { runEdge } from '../../server/serving.ts';
 import { describePins } from '../edge-pins.ts';
 
 const edgeArgument = { name: 'name', text: 'name of the edge' };
@@ -52,27 +46,6 @@ const add = defineCommand({
           : ''),
     );
     return exitCodes.ok;
-  },
-});
-
-const serverNames = [
-  ...(['dir', 'token', 'budget', 'upstream', 'listen', 'metricsListen', 'tlsCert', 'tlsKey', 'tlsClientCa'] as const),
-  ...(['hostDomains', 'trustedProxies', 'region', 'memoryBytes', 'drainTimeoutMs', 'logLevel'] as const),
-  ...(['threads', 'hubApi', 'hubApiBuckets', 'publicMaxAgeMs'] as const),
-  ...(['memberListen', 'memberAddress', 'machine', 'encryptBlocks'] as const),
-];
-
-const serve = defineCommand({
-  name: 'edge serve',
-  text: 'serve the buckets of another site from a cache on this machine',
-  arguments: [],
-  options: ['json', ...serverNames],
-  inFile: serverNames,
-  defaults: serveDefaults,
-  run: async ({ options }, { output, terminal }) => {
-    const own = { budgetBytes: options.budget, upstream: options.upstream?.map(printAddress) };
-    const onReady = (status: StatusAtEdge) => output.value({ ...status, pid: process.pid }, () => printAtEdge(status));
-    return runEdge({ ...options, ...own, directory: resolve(options.dir), tls: tlsOf(options) }, { terminal, onReady });
   },
 });
 
@@ -116,7 +89,7 @@ const remove = defineCommand({
   },
 });
 
-export const edgeCommands: readonly Command[] = [add, serve, list, set, remove];
+export const edgeCommands: readonly Command[] = [add, list, set, remove];
 
 const ifKnown = (value: number | undefined, print: (value: number) => string) =>
   value === undefined ? '' : print(value);
@@ -146,11 +119,6 @@ export function describeEdges(edges: readonly EdgeStatus[] = []): string {
   return edges.length === 0 ? '' : `Edges: ${facts.join('; ')}; see \`copyset edge ls\`\n`;
 }
 
-/** Whether the command is meant for the edge in this directory. */
-export function isAtEdge(dir: string, { adminUrls }: CommandContext): boolean {
-  return adminUrls.length === 0 && isEdgeDirectory(dir);
-}
-
 export async function showEdge(
   dir: string,
   { connect, output }: CommandContext,
@@ -159,57 +127,6 @@ export async function showEdge(
   const status = await connect(dir).statusAtEdge({});
   output.value(status, () => printAtEdge({ ...status, ...adviceOf(status, printing) }));
   return status.problems.length === 0 ? exitCodes.ok : exitCodes.notMet;
-}
-
-function printAtEdge(status: StatusAtEdge & { readonly warnings?: readonly string[] }): string {
-  const {
-    summary,
-    version,
-    endpoint,
-    upstream,
-    usedBytes,
-    budgetBytes,
-    buckets,
-    pins,
-    problems,
-    warnings = [],
-  } = status;
-  const bucketColumns: readonly Column<(typeof buckets)[number]>[] = [
-    { head: 'BUCKET', cell: ({ name }) => name },
-    { head: 'VIEW', cell: ({ viewAgeMs: ms }) => (ms === undefined ? 'not listed yet' : `${printDuration(ms)} old`) },
-  ];
-  const pinColumns: readonly Column<(typeof pins)[number]>[] = [
-    { head: 'PIN', cell: ({ bucket, prefix }) => `s3://${bucket}/${prefix}` },
-    { head: 'CACHED', cell: ({ bytes, missingBytes }) => printBytes(bytes - missingBytes), right: true },
-    { head: 'OF', cell: ({ bytes }) => printBytes(bytes), right: true },
-  ];
-  return [
-    `${summary}\nCopyset ${version} is serving at ${endpoint}; the upstream is ${upstream.join(', ')}\n`,
-    describeFront(status.front),
-    `Cache: ${printBytes(usedBytes)} of ${printBytes(budgetBytes)} used\n`,
-    ...describeSaved([status]).map((saved) => `Link: ${saved}\n`),
-    printFleetAtMember(status),
-    buckets.length === 0 ? '' : `\n${printTable(bucketColumns, buckets)}`,
-    pins.length === 0 ? '' : `\n${printTable(pinColumns, pins)}`,
-    problems.length === 0 ? '' : `\nProblems:\n${problems.map((problem) => `  ${problem}\n`).join('')}`,
-    warnings.length === 0 ? '' : `\nWarnings:\n${warnings.map((warning) => `  ${warning}\n`).join('')}`,
-  ].join('');
-}
-
-/** A fleet can have hundreds of members, so only those with a fault get a line. */
-function printFleetAtMember({ fleet, bytesFrom }: StatusAtEdge): string {
-  if (fleet === undefined) return '';
-  const { member, members } = fleet;
-  const place = members.some(({ name }) => name === member)
-    ? `is member ${member} in a fleet of ${members.length}`
-    : `is not listed by its upstream yet, so no other member calls ${member}`;
-  const [site, others, disk] = [bytesFrom.site, bytesFrom.members, bytesFrom.disk].map((bytes) => printBytes(bytes));
-  const faulty = members.filter(({ state }) => state !== 'up');
-  return [
-    `Read: ${site} from the site, ${others} from other members, ${disk} from the disk\n`,
-    `Fleet: this machine ${place}\n`,
-    ...faulty.map(({ name, address, state }) => `  ${name} at ${address}: ${state}\n`),
-  ].join('');
 }
 
 export async function warmEdge(dir: string, warmup: Warmup, context: CommandContext): Promise<ExitCode> {

@@ -7,7 +7,7 @@ import { type Command, defineCommand, exitCodes } from '../../../clients/termina
 import type { Column } from '../../../clients/terminal/print.ts';
 import type { AccessKeyStatus } from '../../../contracts/admin/contract.ts';
 import type { RootKeyReplacement } from '../../../contracts/admin/root-key-replacement.ts';
-import { readSecret } from '../../../store/startup/secret-files.ts';
+import { readSecret } from '../../../contracts/options/secret-files.ts';
 import { limitChangeOf, limitOptions, limitsColumn } from './teams.ts';
 
 export const stateColumn: Column<Pick<AccessKeyStatus, 'state' | 'isDisabledOnlyHere'>> = {

@@ -1,5 +1,5 @@
 /** Shows what lifecycle rules would delete, and prints their lines in `status`. */
-import type { XmlFields } from '../../../api/s3/xml.ts';
+
 import { CopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { readTextFile } from '../../../base/text/text-file.ts';
@@ -17,6 +17,8 @@ import {
   type LifecycleStatus,
   maxLifecycleStatuses,
 } from '../../../contracts/admin/lifecycle-service.ts';
+import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
+import { writeXml } from '../../../contracts/s3/write-xml.ts';
 import { parseBucket } from '../../common/s3-location.ts';
 
 /** On a terminal, this many objects are listed unless `--details` is given. */
@@ -87,7 +89,6 @@ const listElements = new Map(
 
 /** Returns the rules as XML, which is what the AWS CLI would send. */
 async function readRules(file: string): Promise<string> {
-  const { writeXml } = await import('../../../api/s3/xml.ts');
   const text = (await readTextFile(file, { isStrict: true })).trim();
   if (text.startsWith('<')) return text;
   try {

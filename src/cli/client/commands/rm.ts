@@ -15,9 +15,9 @@ import {
 import { printBytes } from '../../../clients/terminal/print.ts';
 import { unlessDenied } from '../../../clients/transfer/denied.ts';
 import { DeleteOrder, lastFileStays } from '../../../contracts/checkpoints/last-files/delete-order.ts';
+import type { ConfirmedObjects, ListedTarget } from '../../common/confirmed-objects.ts';
 import { connectS3, endpointOptionNames } from '../../common/connect-s3.ts';
 import { parentOf, parseS3Location, prefixBelow, printS3Location, type S3Location } from '../../common/s3-location.ts';
-import type { ConfirmedObjects, ListedTarget } from '../../confirmed-objects.ts';
 import { headObject } from '../head-object.ts';
 import { objectsWithVersions } from '../import/s3-objects.ts';
 
@@ -51,7 +51,7 @@ export const rm = defineCommand({
     if (!recursive && !versions && !oldVersions) return await removeOne(client, target, options, context);
     const selection = { ...options, bucket: target.bucket, key: recursive ? prefixBelow(target.key) : target.key };
     if (!recursive || yes) return await removeAll(client, selection, context);
-    using confirmed = new (await import('../../confirmed-objects.ts')).ConfirmedObjects();
+    using confirmed = new (await import('../../common/confirmed-objects.ts')).ConfirmedObjects();
     if (!(await confirmPlan(client, { ...selection, confirmed }, context))) return exitCodes.notMet;
     return await removeAll(client, { ...selection, confirmed }, context);
   },

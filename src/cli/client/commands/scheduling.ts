@@ -1,4 +1,5 @@
 /** The commands that bring work to its data. They load the module `scheduling` late, so that others start quickly. */
+
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { createLog } from '../../../base/observe/log.ts';
@@ -7,8 +8,8 @@ import { readTextFile } from '../../../base/text/text-file.ts';
 import { type Command, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
 import { printBytes, printCount, printTable } from '../../../clients/terminal/print.ts';
 import type { LocatedObject, ServingNode } from '../../../contracts/admin/locality-service.ts';
+import { stopSignal } from '../../common/catch-interrupts.ts';
 import { parseS3Location } from '../../common/s3-location.ts';
-import { stopSignal } from '../../server/serving.ts';
 import { type DataLocation, type Holder, locateDataSet, pagesOf } from '../scheduling/data-set.ts';
 import type { GivenWorker, ShardPlan } from '../scheduling/shard-plan.ts';
 

@@ -6,6 +6,7 @@ import { type CommandContext, defineCommand, exitCodes } from '../../../clients/
 import { type Column, printBytes } from '../../../clients/terminal/print.ts';
 import type { Transfer } from '../../../clients/transfer/transfer.ts';
 import type { AdminService } from '../../../contracts/admin/contract.ts';
+import { isAtEdge } from '../../common/at-edge.ts';
 import {
   connectS3,
   type EndpointCall,
@@ -18,7 +19,7 @@ import { parseS3Location, prefixBelow, printS3Location, type S3Location } from '
 import { TransferProgress } from '../../common/transfer-progress.ts';
 import { warmFromSite } from '../edge-pins.ts';
 import { runOne } from '../transfer/run-transfers.ts';
-import { isAtEdge, warmEdge } from './edges.ts';
+import { warmEdge } from './edges.ts';
 
 type TierRow = { readonly tier: string; bytes: number; cachedBytes: number };
 

@@ -1,22 +1,20 @@
-/** The commands for encryption at rest. All but `rewrap` work on the master key file, and need no running server. */
+/** The commands that work on the master key file. They need no running server. */
+
 import { resolve } from 'node:path';
 import { defaultKeyName, isKeyName } from '../../../base/encryption/key-source.ts';
 import { type MasterKey, type MasterKeys, rotated, withNextKey } from '../../../base/encryption/master-keys.ts';
-import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import { CopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, printTable } from '../../../clients/terminal/print.ts';
-import { describeKeys } from '../../../contracts/admin/backup-service.ts';
-import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import {
   changeMasterKeys,
   createMasterKeys,
   defaultMasterKeyFile,
   readMasterKeys,
 } from '../../../store/startup/master-key-file.ts';
-import { describeNeeds } from '../../common/backup-status.ts';
 import { refuseRemote } from '../../common/connect-admin.ts';
-import { followProgress } from '../../common/progress.ts';
+import { describeUse, readStatus } from '../../common/key-use.ts';
 
 const onFile = { options: ['masterKeyFile', 'dir', 'json'], fromServerFile: ['masterKeyFile'] } as const;
 
@@ -42,25 +40,6 @@ function show({ output }: CommandContext, path: string, { keys, names }: MasterK
   );
   if (note !== undefined) output.note(note);
   return exitCodes.ok;
-}
-
-/** Resolves with undefined if no server answers, or if the caller may not read its status. */
-async function readStatus({ connect }: CommandContext, dir: string): Promise<StoreStatus | undefined> {
-  try {
-    return await connect(dir).status({});
-  } catch (error) {
-    throwIfBug(error);
-    return undefined;
-  }
-}
-
-/** Says which keys must not be retired yet. */
-function describeUse(status: StoreStatus | undefined): string {
-  if (status === undefined) return 'Keep every key that `copyset status` lists for objects or for backups.';
-  const { encryption, backups } = status;
-  const ofObjects = describeKeys(encryption?.neededKeys ?? []) || 'no master key';
-  const ofBackups = backups === undefined ? '' : ` The backups in ${backups.url} need ${describeNeeds(backups)}.`;
-  return `The objects of this site need ${ofObjects}.${ofBackups} Other sites and other backups may need further keys.`;
 }
 
 const createMasterKey = defineCommand({
@@ -122,28 +101,4 @@ const rotate = defineCommand({
   },
 });
 
-const rewrap = defineCommand({
-  name: 'encryption rewrap',
-  text: "wrap the keys of this site's objects with the current keys, without rewriting data",
-  arguments: [],
-  options: ['dir', 'json'],
-  run: async ({ options }, context) => {
-    const exitCode = await followProgress(context.connect(options.dir).rewrapKeys({}), context);
-    if (!context.output.lines) context.output.note(describeUse(await readStatus(context, options.dir)));
-    return exitCode;
-  },
-});
-
-export const encryptionCommands = [createMasterKey, list, addKey, rotate, rewrap];
-
-/** The line of `status`. It is empty until the store has used its master key, unless there is a key service. */
-export function describeEncryption({ encryption }: StoreStatus): string {
-  const { currentKey, neededKeys = [], keyService } = encryption ?? {};
-  const others = neededKeys.filter((id) => id !== currentKey);
-  const facts = [
-    ...(neededKeys.length > 0 ? [`master key ${currentKey ?? 'missing'}`] : []),
-    ...(others.length > 0 ? [`older objects need ${others.join(', ')}`] : []),
-    ...(keyService === undefined ? [] : [`key service ${keyService}`]),
-  ];
-  return facts.length === 0 ? '' : `Encryption: ${facts.join('; ')}\n`;
-}
+export const encryptionCommands = [createMasterKey, list, addKey, rotate];

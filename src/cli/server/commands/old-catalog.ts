@@ -1,9 +1,6 @@
 import { CopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
-import { printDuration } from '../../../clients/terminal/print.ts';
-import type { StoreStatus } from '../../../contracts/admin/contract.ts';
-import { withVolumeNames } from '../../../contracts/admin/volume-names.ts';
 
 const consequences = `If you accept it, garbage collection deletes the data of all objects that were written later.
 If the current catalog still exists, start the store on that instead.`;
@@ -78,14 +75,3 @@ export const catalogTakeVolumes = defineCommand({
     return isTaken || volumes.length === 0 ? exitCodes.ok : exitCodes.notMet;
   },
 });
-
-/** The line of `status` about the copies of the catalog in volumes. */
-export function describeCatalogCopies({ catalogCopies = [], volumes }: StoreStatus): string {
-  const copies = catalogCopies.map(({ volume, exists, ageMs, scannedRecords, hasEveryCommit }) => {
-    if (hasEveryCommit) return `${volume} (has every commit)`;
-    const progress =
-      scannedRecords === undefined ? '' : `; writing a new one, ${counted(scannedRecords, 'record')} read`;
-    return `${volume} (${exists ? `${printDuration(ageMs)} old` : 'none yet'}${progress})`;
-  });
-  return copies.length === 0 ? '' : `Copies of the catalog: ${withVolumeNames(copies.join(', '), volumes)}\n`;
-}

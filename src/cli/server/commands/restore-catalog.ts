@@ -5,8 +5,9 @@ import { CopysetError } from '../../../base/errors.ts';
 import { sh } from '../../../base/shell.ts';
 import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
 import { printCount } from '../../../clients/terminal/print.ts';
+import { keyOfDirectory } from '../../../contracts/admin/root-key-file.ts';
+import { rootKeyOf } from '../../../contracts/options/secret-files.ts';
 import { absoluteLocation, isUrl } from '../../../contracts/storage/volume-location.ts';
-import { rootKeyOf } from '../../../server/server-options.ts';
 import type { RestoredCatalog } from '../../../store/startup/catalog/restore-catalog.ts';
 import { becomeFileOwner } from '../../../store/startup/directory/file-owner.ts';
 import { makeDirectory } from '../../../store/startup/directory/make-directory.ts';
@@ -35,7 +36,7 @@ export const catalogRestore = defineCommand({
     const others = other ? [resolve(other)] : [];
     // Only `node init` creates a managed etcd, and it takes the catalog from SQLite.
     const catalog = options.catalog === managedCatalog ? undefined : options.catalog;
-    const { keyOfDirectory, keyOfVolumes, writeKeyInto } = await import('../../../store/startup/directory/root-key.ts');
+    const { keyOfVolumes, writeKeyInto } = await import('../../../store/startup/directory/root-key.ts');
     const known = (await rootKeyOf(options)) ?? (await keyOfDirectory(directory));
     const key = known ?? (await keyOfVolumes(isUrl(named) ? others : [named, ...others]));
     if (key === undefined) {

@@ -1,14 +1,16 @@
 /** This is the program of each node, site or member that `copyset dev` runs. node-process.ts starts it. */
+
 import { anySignal } from '../../../base/async/abort.ts';
 import { toWire } from '../../../base/errors.ts';
 import { type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { processTerminal as terminal } from '../../../clients/terminal/terminal.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
 import type { EdgeServerOptions } from '../../../server/start-edge.ts';
+import { stopSignal } from '../../common/catch-interrupts.ts';
 import { exitSoon } from '../../common/exit-soon.ts';
 import { toCommandError } from '../../common/report-error.ts';
 import { signInLink } from '../dev-console.ts';
-import { runEdge, runServer, stopSignal } from '../serving.ts';
+import { runEdge, runServer } from '../serving.ts';
 import type { FromNode, ToNode } from './messages.ts';
 
 const stop = new AbortController();

@@ -12,7 +12,7 @@ import { isEdgeDirectory } from '../../../contracts/admin/edge-directory.ts';
 import type { NewEdge } from '../../../contracts/admin/edge-service.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
 import type { EdgeServerOptions } from '../../../server/start-edge.ts';
-import { stopSignal } from '../serving.ts';
+import { stopSignal } from '../../common/catch-interrupts.ts';
 import { findOrAddEdge, waitUntilAcquainted } from './connect-fleet.ts';
 import { exampleBucket } from './connect-sites.ts';
 import type { ReadyMember } from './messages.ts';

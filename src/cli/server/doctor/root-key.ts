@@ -1,8 +1,8 @@
 /** Checks that the root key is not a well-known one that other machines can use. */
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
+import { keyOfDirectory } from '../../../contracts/admin/root-key-file.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
 import { wellKnownKeyIssue } from '../../../server/well-known-key.ts';
-import { keyOfDirectory } from '../../../store/startup/directory/root-key.ts';
 import type { Diagnosis } from './diagnosis.ts';
 
 export async function checkRootKey(options: ServerOptions, status: StoreStatus | undefined): Promise<Diagnosis[]> {

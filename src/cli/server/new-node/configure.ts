@@ -12,9 +12,9 @@ import type { InheritedValues } from '../../../base/config/site-settings.ts';
 import { managedCatalog } from '../../../base/config/value.ts';
 import { variableOf } from '../../../base/config/variables.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { isLoopback } from '../../../base/net/loopback.ts';
 import { readTextFile } from '../../../base/text/text-file.ts';
 import type { Call } from '../../../clients/terminal/command.ts';
-import { isLoopback } from '../../../contracts/admin/wire.ts';
 import { boundAddresses, checkPortIsFree, freePort, type NodePlace } from '../../../store/managed-etcd/addresses.ts';
 import { replacePrivateFile } from '../../../store/startup/secret-files.ts';
 

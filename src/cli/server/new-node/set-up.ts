@@ -5,12 +5,12 @@ import { pathsOf } from '../../../base/config/initial-volumes.ts';
 import { type KeptOptionName, nodeConfigName } from '../../../base/config/node-file.ts';
 import type { InheritedValues } from '../../../base/config/site-settings.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { isLoopback } from '../../../base/net/loopback.ts';
 import { sh } from '../../../base/shell.ts';
 import type { Call, CommandContext } from '../../../clients/terminal/command.ts';
 import { printCount } from '../../../clients/terminal/print.ts';
-import { isLoopback } from '../../../contracts/admin/wire.ts';
+import { rootKeyOf } from '../../../contracts/options/secret-files.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
-import { rootKeyOf } from '../../../server/server-options.ts';
 import { urlOf } from '../../../server/url.ts';
 import { parseAddress } from '../../../store/managed-etcd/addresses.ts';
 import {

@@ -3,10 +3,10 @@
 import * as v from 'valibot';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { isLoopback } from '../../../base/net/loopback.ts';
 import { limitFields } from '../../../contracts/admin/operations.ts';
 import type { RoleService, RoleStatus, RoleTrust } from '../../../contracts/admin/role-service.ts';
 import type { LimitChange } from '../../../contracts/admin/teams.ts';
-import { isLoopback } from '../../../contracts/admin/wire.ts';
 import { parseKeyPolicy } from '../../../contracts/policy/policy.ts';
 import { roleArn, SecretBox } from '../../access/credentials.ts';
 import {

@@ -1,8 +1,8 @@
 /** Tells a site that `node init` has not given TLS, such as an older one, how to encrypt its traffic. */
 import { notSet } from '../../../base/config/site-settings.ts';
+import { isLoopback } from '../../../base/net/loopback.ts';
 import { hostOf } from '../../../base/net/own-address.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
-import { isLoopback } from '../../../contracts/admin/wire.ts';
 import type { ServiceParts } from '../service-parts.ts';
 
 /**

@@ -1,12 +1,12 @@
 /** Says in one sentence whether the data is safe. The list of problems has the details and the next steps. */
 
+import { isLoopback } from '../../../base/net/loopback.ts';
 import { hostOf } from '../../../base/net/own-address.ts';
 import { counted } from '../../../base/text/counted.ts';
 import type { CatalogDatabase } from '../../../contracts/admin/catalog-database.ts';
 import type { ClassStatus } from '../../../contracts/admin/class-status.ts';
 import type { Safety, StoreStatus, VolumeStatus } from '../../../contracts/admin/contract.ts';
 import { linksOf } from '../../../contracts/admin/replication-status.ts';
-import { isLoopback } from '../../../contracts/admin/wire.ts';
 import { codeOfClass } from '../../../contracts/storage/erasure-code.ts';
 import { describeLoss } from './problems.ts';
 import { offlineWithNode } from './site-status.ts';

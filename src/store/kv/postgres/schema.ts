@@ -1,8 +1,8 @@
 /** The tables and procedures of the catalog, and their creation. See docs/formats/catalog-postgres.md. */
 import pg from 'pg';
 import { CopysetError } from '../../../base/errors.ts';
-import { lowestFormatLevel, requireReleasedLevel } from '../../../contracts/storage/format-level.ts';
-import { firstCheckedLevel, uncheckedError } from '../checksum.ts';
+import { firstCheckedLevel, lowestFormatLevel, requireReleasedLevel } from '../../../contracts/storage/format-level.ts';
+import { uncheckedError } from '../checksum.ts';
 
 /** The quoted names of the schema and of everything in it. */
 export type Names = ReturnType<typeof namesIn>;

@@ -3,7 +3,6 @@
  * have moved, they cannot find each other. A moved member therefore calls the others through this HTTP proxy, which
  * connects each listed address to the place where that member is now. TLS stays between the two members.
  */
-
 import { hash, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
@@ -11,9 +10,9 @@ import { type AddressInfo, connect } from 'node:net';
 import { type Duplex, pipeline } from 'node:stream';
 import { systemClock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
+import { isLoopback } from '../../../base/net/loopback.ts';
 import { isWildcard } from '../../../base/net/own-address.ts';
 import { type PendingConnection, PendingConnections } from '../../../base/net/pending-connections.ts';
-import { isLoopback } from '../../../contracts/admin/wire.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';
 import type { SiteFile } from '../../startup/site/site-file.ts';
 import { checkPortIsFree, parseAddress } from '../addresses.ts';

@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest';
 import { asBuffer, hex, utf8 } from '../../../base/bytes.ts';
 import { seededRandom } from '../../../base/random.ts';
+import { rootKeyFileName } from '../../../contracts/admin/root-key-file.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
-import { findSecrets, type KeyPlace, sharesFileName, spreadSecret, wholeFileName } from './key-shares.ts';
+import { findSecrets, type KeyPlace, sharesFileName, spreadSecret } from './key-shares.ts';
 import { chooseHolders } from './root-key-holders.ts';
 
 const secret = 'the secret of this test';
@@ -77,7 +78,7 @@ test('a flipped bit in a share is detected, and the share is replaced', async ()
 
 test('plain copies and old shares stay until two volumes have taken new shares', async () => {
   const [working, full] = newDisks(2) as [MemoryDisk, MemoryDisk];
-  await replaceFile(working, wholeFileName, utf8(secret));
+  await replaceFile(working, rootKeyFileName, utf8(secret));
   full.setCapacity(0);
   expect(await spread([working, full])).toBe(false);
   expect(await rebuild(working)).toEqual([secret]);
@@ -92,7 +93,7 @@ test.each([
   for (let steps = 0, isDone = false; !isDone; steps++) {
     const disks = newDisks(Math.max(before, after));
     await spread(disks.slice(0, before));
-    if (before === 0) for (const disk of disks) await replaceFile(disk, wholeFileName, utf8(secret));
+    if (before === 0) for (const disk of disks) await replaceFile(disk, rootKeyFileName, utf8(secret));
     void spread(disks.slice(0, after), disks.slice(after)).then(() => {
       isDone = steps > 0;
     });

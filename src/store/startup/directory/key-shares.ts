@@ -2,13 +2,14 @@
  * Spreads a secret over volumes, so that one of them reveals nothing and any two rebuild it. The files are described in
  * docs/formats/data-directory.md. We keep our own scheme, because for two of N it needs nothing but XOR.
  */
+
 import { alignUp, equalBytes, fromHex, hex } from '../../../base/bytes.ts';
 import type { Random } from '../../../base/random.ts';
+import { rootKeyFileName } from '../../../contracts/admin/root-key-file.ts';
 import { parseCheckedJson, printCheckedJson } from '../../../contracts/storage/checked-json.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 
-export const wholeFileName = 'root-key.json';
 export const sharesFileName = 'root-key-shares.json';
 
 export type KeyPlace = {
@@ -66,11 +67,11 @@ function combine(share: Share, all: readonly Share[]): Uint8Array | undefined {
 async function readContent(disk: Disk): Promise<Content> {
   const bytes = await readWholeFile(disk, sharesFileName);
   const shares = bytes && (parseCheckedJson<{ shares: Share[] }>(bytes).shares ?? []);
-  return { whole: await readWholeFile(disk, wholeFileName), shares };
+  return { whole: await readWholeFile(disk, rootKeyFileName), shares };
 }
 
 export async function hasWholeSecret(disk: Disk): Promise<boolean> {
-  return (await disk.stat(wholeFileName)) !== undefined;
+  return (await disk.stat(rootKeyFileName)) !== undefined;
 }
 
 async function writeShares(disk: Disk, shares: readonly Share[]): Promise<true> {
@@ -133,7 +134,7 @@ export async function spreadSecret(
     groups.length > 1
       ? await renewShares(groups, padded(secret), random)
       : await onAll(groups.flat(), (disk) => keepWhole(disk, secret));
-  return (await onAll(others, (disk) => erase(disk, wholeFileName, sharesFileName))) && isSpread;
+  return (await onAll(others, (disk) => erase(disk, rootKeyFileName, sharesFileName))) && isSpread;
 }
 
 async function onAll(places: readonly KeyPlace[], work: (disk: Disk) => Promise<true>): Promise<boolean> {
@@ -141,8 +142,8 @@ async function onAll(places: readonly KeyPlace[], work: (disk: Disk) => Promise<
 }
 
 async function keepWhole(disk: Disk, secret: Uint8Array): Promise<true> {
-  const whole = await readWholeFile(disk, wholeFileName);
-  if (whole === undefined || !equalBytes(whole, secret)) await replaceFile(disk, wholeFileName, secret);
+  const whole = await readWholeFile(disk, rootKeyFileName);
+  if (whole === undefined || !equalBytes(whole, secret)) await replaceFile(disk, rootKeyFileName, secret);
   return await erase(disk, sharesFileName);
 }
 
@@ -174,7 +175,7 @@ async function renewShares(groups: KeyPlaces['groups'], secret: Uint8Array, rand
     if (!isUsable) return false;
   }
   const places = present.map(({ place }) => place);
-  return (await onAll(places, (disk) => erase(disk, wholeFileName))) && present.length === all.length;
+  return (await onAll(places, (disk) => erase(disk, rootKeyFileName))) && present.length === all.length;
 }
 
 function canRebuild(holders: readonly Holder[]): boolean {

@@ -4,33 +4,24 @@
  * disk would make all of them unusable.
  */
 
-import { resolve } from 'node:path';
 import { hex } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
-import { devSiteOf, firstDevSiteOr } from '../../../contracts/admin/dev-site.ts';
-import { isAccessKeyId, isSecretKey } from '../../../contracts/s3/access-key-syntax.ts';
-import { parseCheckedJson, printCheckedJson } from '../../../contracts/storage/checked-json.ts';
+import { rootKeyFileName as fileName, parseRootKey, rootKeyIn } from '../../../contracts/admin/root-key-file.ts';
+import { printCheckedJson } from '../../../contracts/storage/checked-json.ts';
 import type { AccessKey } from '../../access/credentials.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
-import {
-  wholeFileName as fileName,
-  findSecrets,
-  type KeyPlace,
-  type KeyPlaces,
-  sharesFileName,
-  spreadSecret,
-} from './key-shares.ts';
+import { findSecrets, type KeyPlace, type KeyPlaces, sharesFileName, spreadSecret } from './key-shares.ts';
 
 const nextFileName = 'next-root-key.json';
 
 /** Returns undefined if the directory has no root key, for example because the key is in the configuration. */
 export async function readRootKey(disk: Disk): Promise<AccessKey | undefined> {
   const bytes = await readWholeFile(disk, fileName);
-  return bytes && parseKey(disk, fileName, bytes);
+  return bytes && parseRootKey(bytes, `${disk.root}/${fileName}`);
 }
 
 /**
@@ -47,7 +38,8 @@ export async function saveNextRootKey(disk: Disk, key: AccessKey | undefined): P
 async function takeNextRootKey(disk: Disk): Promise<void> {
   const bytes = await readWholeFile(disk, nextFileName);
   if (bytes === undefined) return;
-  await writeRootKey(disk, parseKey(disk, nextFileName, bytes));
+  const advice = 'Delete it, start the server, and repeat `copyset key replace-root`';
+  await writeRootKey(disk, parseRootKey(bytes, `${disk.root}/${nextFileName}`, advice));
   await disk.remove(nextFileName);
 }
 
@@ -57,30 +49,6 @@ export async function writeRootKey(disk: Disk, key: AccessKey): Promise<void> {
 
 function printKey({ accessKeyId, secretAccessKey }: AccessKey): Uint8Array {
   return printCheckedJson({ accessKeyId, secretAccessKey });
-}
-
-/** Reads the root key for a command. Any user who can read the data directory has full control of the store. */
-export async function keyOfDirectory(directory: string): Promise<AccessKey | undefined> {
-  const path = firstDevSiteOr(resolve(directory));
-  const own = await readRootKey(openOsDisk(path));
-  const site = devSiteOf(path);
-  return own ?? (site === undefined ? undefined : readRootKey(openOsDisk(site)));
-}
-
-function keyIn(bytes: Uint8Array): AccessKey | undefined {
-  const { accessKeyId = '', secretAccessKey = '' } = parseCheckedJson<AccessKey>(bytes);
-  const isValid = isAccessKeyId(String(accessKeyId)) && isSecretKey(String(secretAccessKey));
-  return isValid ? { accessKeyId, secretAccessKey } : undefined;
-}
-
-function parseKey(disk: Disk, name: string, bytes: Uint8Array): AccessKey {
-  const key = keyIn(bytes);
-  if (key !== undefined) return key;
-  const advice =
-    name === fileName
-      ? 'Restore it from another node or your own copy. A single server rebuilds it from two working volumes'
-      : 'Delete it, start the server, and repeat `copyset key replace-root`';
-  throw new CopysetError('format.damaged', `${disk.root}/${name} is damaged. ${advice}`);
 }
 
 export type RootKeyOptions = {
@@ -100,7 +68,7 @@ export async function loadRootKey({ home, volumes, random, log, rank }: RootKeyO
   await takeNextRootKey(home);
   const { secrets, withShares, damaged } = await findSecrets(volumes);
   for (const volume of damaged) log.warn('The share of the root key on a volume is damaged.', { volume });
-  const copies = secrets.flatMap((bytes) => keyIn(bytes) ?? []);
+  const copies = secrets.flatMap((bytes) => rootKeyIn(bytes) ?? []);
   const own = await readRootKey(home).catch((error: unknown) => {
     if (!isCopysetError(error, 'format.damaged') || copies.length === 0) throw error;
     return undefined;
@@ -127,7 +95,7 @@ function tooFewShares({ root }: Disk, volumes: readonly string[]): CopysetError 
 /** Reads the key that the volumes in these directories have together, for a command that runs without a server. */
 export async function keyOfVolumes(paths: readonly string[]): Promise<AccessKey | undefined> {
   const { secrets } = await findSecrets(paths.map((id) => ({ id, use: (work) => work(openOsDisk(id)) })));
-  return secrets.flatMap((bytes) => keyIn(bytes) ?? [])[0];
+  return secrets.flatMap((bytes) => rootKeyIn(bytes) ?? [])[0];
 }
 
 /** Writes the root key into a data directory, for a command that runs without a server. */

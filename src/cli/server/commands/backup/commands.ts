@@ -1,70 +1,21 @@
-/** The commands for backups. With a URL, `ls`, `verify` and `rm` open the backups themselves and need no store. */
-import { open } from 'node:fs/promises';
-import { resolve } from 'node:path';
+/** The commands that can open backups themselves. With a URL, `ls`, `verify` and `rm` need no store. */
+
 import { systemClock } from '../../../../base/clock.ts';
-import { newCheckedKey } from '../../../../base/encryption/checked-text.ts';
 import { CopysetError } from '../../../../base/errors.ts';
-import { systemRandom } from '../../../../base/random.ts';
 import { counted } from '../../../../base/text/counted.ts';
 import { type Command, defineCommand, exitCodes } from '../../../../clients/terminal/command.ts';
-import { type Column, printBytes, printCount, printTable } from '../../../../clients/terminal/print.ts';
-import type { SnapshotStatus } from '../../../../contracts/admin/backup-service.ts';
-import { choiceOf, choiceOptions, complete, keyOptions, locationOf } from '../../../common/backup-arguments.ts';
+import {
+  choiceOf,
+  choiceOptions,
+  complete,
+  keyOptions,
+  locationOf,
+  urlArgument,
+} from '../../../common/backup-arguments.ts';
+import { snapshotColumns } from '../../../common/backup-status.ts';
 import { followBackupJob } from '../../../common/follow-backup.ts';
 import { showContents } from './contents.ts';
 import { backupRestore } from './restore.ts';
-
-const urlArgument = {
-  name: 'url',
-  text: 'directory, or URL of S3 or HDFS; by default the `backup-url` of the running store',
-  optional: true,
-};
-
-const columns: readonly Column<SnapshotStatus>[] = [
-  { head: 'SNAPSHOT', cell: ({ id }) => id.slice(0, 8) },
-  { head: 'TIME', cell: ({ atMs }) => new Date(atMs).toISOString().replace(/\.\d+/, '') },
-  { head: 'VERSIONS', cell: ({ versions }) => printCount(versions), right: true },
-  { head: 'SIZE', cell: ({ bytes, scope }) => (scope === 'store' ? printBytes(bytes) : 'no data'), right: true },
-  { head: 'ADDED', cell: ({ addedBytes }) => printBytes(addedBytes), right: true },
-  { head: 'UNREADABLE', cell: ({ unreadable }) => printCount(unreadable), right: true },
-  { head: 'SERIES', cell: ({ series }) => series.slice(0, 8) },
-  { head: 'STORE', cell: ({ storeId }) => storeId },
-  {
-    head: 'NEEDS KEYS',
-    cell: ({ neededKeys }) => (neededKeys === undefined ? 'unknown' : neededKeys.join() || 'none'),
-  },
-];
-
-const createKey = defineCommand({
-  name: 'backup create-key',
-  text: 'write a new random key for backups to a file',
-  arguments: [{ name: 'file', text: 'the new file; an existing one is never replaced' }],
-  options: ['json'],
-  run: async ({ args: [given = ''] }, { output }) => {
-    const path = resolve(given);
-    await using file = await open(path, 'wx', 0o600);
-    await file.writeFile(`${newCheckedKey('backup', systemRandom)}\n`);
-    await file.sync();
-    output.value({ keyFile: path }, () => `Created ${path}\n`);
-    output.note('Copy this key to a safe place away from this machine now. Without it, no backup can be restored.');
-    return exitCodes.ok;
-  },
-});
-
-const create = defineCommand({
-  name: 'backup create',
-  text: 'back up the running store now: objects, versions, buckets, policies and access keys',
-  arguments: [urlArgument],
-  options: ['backupKeyFile', 'newRepository', 'dir', 'json'],
-  run: async ({ args: [url], options }, context) => {
-    const request = { ...(await locationOf(url, options, context)), newRepository: options.newRepository };
-    return followBackupJob(context.connect(options.dir).createBackup(request), context, ({ snapshot }) =>
-      snapshot === undefined
-        ? ''
-        : `It has ${printBytes(snapshot.bytes)}, and added ${printBytes(snapshot.addedBytes)}.\n`,
-    );
-  },
-});
 
 const list = defineCommand({
   name: 'backup ls',
@@ -85,7 +36,7 @@ const list = defineCommand({
       url === undefined
         ? await connect(options.dir).listBackups(await locationOf(url, options))
         : await (await loadOffline()).listBackups(complete(await locationOf(url, options)));
-    output.rows(snapshots, columns);
+    output.rows(snapshots, snapshotColumns);
     if (ownSeries !== undefined && snapshots.some(({ series }) => series !== ownSeries))
       output.note(`Series ${ownSeries.slice(0, 8)} is this store's.`);
     for (const name of damaged) output.note(`${name}: the file is damaged`);
@@ -121,35 +72,6 @@ const verify = defineCommand({
   },
 });
 
-const prune = defineCommand({
-  name: 'backup prune',
-  text:
-    "remove the snapshots that the store's retention does not keep, as the schedule does; --force works over a " +
-    'quota, if no other store uses the repository',
-  arguments: [urlArgument],
-  options: ['backupKeyFile', 'dryRun', 'force', 'dir', 'json'],
-  question: ({ options }) =>
-    `${options.force ? 'This can destroy the backup of another store that is using the repository. ' : ''}` +
-    'Delete the snapshots that the retention does not keep?',
-  async *atStake({ args: [url], options }, { connect }) {
-    const { snapshots } = await connect(options.dir).listBackups(await locationOf(url, options));
-    yield snapshots.map(({ id }) => id);
-  },
-  run: async ({ args: [url], options }, context) => {
-    const request = {
-      ...(await locationOf(url, options, context)),
-      dryRun: options.dryRun,
-      ...(options.force && { force: true }),
-    };
-    return followBackupJob(
-      context.connect(options.dir).pruneBackups(request),
-      context,
-      ({ removed = [], freedBytes = 0 }) =>
-        `${removed.length === 0 ? '' : printTable(columns, removed)}That frees ${printBytes(freedBytes)}.\n`,
-    );
-  },
-});
-
 const remove = defineCommand({
   name: 'backup rm',
   text: 'give up snapshots that are damaged or no longer wanted; without --force, it only says what would be lost',
@@ -177,4 +99,4 @@ function loadOffline() {
   return import('../../../../server/backups/without-store.ts');
 }
 
-export const backupCommands: readonly Command[] = [createKey, create, list, backupRestore, verify, prune, remove];
+export const repositoryCommands: readonly Command[] = [list, backupRestore, verify, remove];

@@ -1,6 +1,6 @@
 /** Remembers the objects that a preview has counted, so that a command deletes no others. */
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
-import type { S3ListedObject } from '../clients/s3/client.ts';
+import type { S3ListedObject } from '../../clients/s3/client.ts';
 
 export type ListedTarget = S3ListedObject & { readonly versionId?: string };
 
