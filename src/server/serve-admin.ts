@@ -1,5 +1,4 @@
 /** Serves the admin API with this server's access keys, certificate and metrics. */
-
 import { startAdmin } from '../api/admin/http/server.ts';
 import { keyGate } from '../api/admin/key-gate.ts';
 import { bucketRules } from '../api/s3/bucket-rules.ts';
@@ -9,8 +8,7 @@ import { type Certificate, contextOptions, tlsOptions } from '../api/s3/http/htt
 import { systemClock } from '../base/clock.ts';
 import { isLoopback } from '../base/net/loopback.ts';
 import type { AdminService } from '../contracts/admin/contract.ts';
-import { type Credentials, storeCredentials } from '../store/access/credentials.ts';
-import { findKeyChain } from '../store/catalog/access-keys.ts';
+import { type Credentials, storeCredentials, catalogKeys } from '../store/access/credentials.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
 import type { Storage } from '../store/startup/storage.ts';
 import { guardPaths, type PlaceSettings } from './allowed-directories.ts';
@@ -81,11 +79,11 @@ function credentialsOf({
   dataKey,
   storage,
 }: Pick<AdminDependencies, 'account' | 'dataKey' | 'storage'>): Credentials {
+  const keys = catalogKeys(storage.context.kv);
   return {
     find: (accessKeyId, options) => {
       const { key: root, accountId } = account.current;
-      const store = { findKeyChain: (id: string) => findKeyChain(storage.context.kv, id, options) };
-      return storeCredentials({ root, accountId, dataKey, store }).find(accessKeyId, options);
+      return storeCredentials({ root, accountId, dataKey, keys }).find(accessKeyId, options);
     },
   };
 }

@@ -6,12 +6,15 @@ import type { S3Services } from '../api/s3/services.ts';
 import type { MirrorService } from '../features/hub/mirror/contract.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
 import type { Sites } from '../features/sites/admin/parts.ts';
+import { catalogKeys, type KeyStore } from '../store/access/credentials.ts';
 import type { ObjectContext } from '../store/object/context.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
 import type { Storage } from '../store/startup/storage.ts';
 
 /** Everything that a data thread may call in the main thread. */
 export type Services = S3Services & {
+  /** An edge knows only its own access key, so it has none. */
+  readonly keys?: KeyStore | undefined;
   /** Set if a bucket mirrors another hub. */
   readonly mirror?: MirrorService | undefined;
 };
@@ -21,6 +24,7 @@ export function localServices(context: ObjectContext) {
   return {
     store: createObjectStore(context),
     limitCalls: context.teamLimiter.calls,
+    keys: catalogKeys(context.kv),
   } satisfies Services;
 }
 
@@ -38,6 +42,7 @@ export function servicesOf({ storage, sites, mirror }: ServiceSources, { canForw
   const local = localServices({ ...storage.context, kv: storage.clientKv });
   return {
     store: replication.guard(local.store),
+    keys: replication.guardKeys(local.keys),
     limitCalls: local.limitCalls,
     forwarder: canForward ? { forward: sites.forward } : undefined,
     mirror: mirror && { askMirror: (message, options) => mirror.answer(message, options) },

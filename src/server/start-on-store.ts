@@ -73,9 +73,11 @@ export function apiOnStore(
   services: Services,
   { key, accountId, view, edge, dataKey, mirror, ...settings }: S3Settings,
 ) {
-  const { store } = services;
   const credentialsOf = ({ key: root, accountId }: ServedAccount): Credentials => {
-    if (edge === undefined) return storeCredentials({ root: present(root, 'the root key'), accountId, dataKey, store });
+    if (edge === undefined) {
+      const keys = present(services.keys, 'the keys of the site');
+      return storeCredentials({ root: present(root, 'the root key'), accountId, dataKey, keys });
+    }
     const reader = readerOf(edge, accountId);
     return { find: async (accessKeyId) => (accessKeyId === reader.accessKeyId ? reader : undefined) };
   };
@@ -83,7 +85,7 @@ export function apiOnStore(
   let current = open({ key, accountId, view });
   const api: Omit<S3Options, 'log' | 'listen'> = {
     ...settings,
-    ...bucketRules(store),
+    ...bucketRules(services.store),
     services,
     credentials: { find: (accessKeyId, options) => current.credentials.find(accessKeyId, options) },
     accountId: () => current.accountId,

@@ -191,10 +191,10 @@ type TestS3ApiParts = Pick<MemoryStorage, 'services'> &
 type TestS3ApiChoices = Omit<TestS3ApiOptions, 'port' | 'clock' | 'kv' | 'isFormatted' | 'memory'>;
 
 function startHere(parts: TestS3ApiParts & Pick<S3Options, 'listen'>, choices: TestS3ApiChoices): Promise<HttpServer> {
-  const { store } = parts.services;
+  const { store, keys } = parts.services;
   return startS3({
     ...parts,
-    credentials: storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, store }),
+    credentials: storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, keys }),
     accountId: () => testAccountId,
     random: seededRandom(1),
     openHub,

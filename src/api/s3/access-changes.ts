@@ -78,6 +78,5 @@ export function auditingAccess(store: ObjectStore, begin: BeginAccessChange): Wr
     latestCheckpoint: store.latestCheckpoint,
     checkpointProgress: store.checkpointProgress,
     freeQuota: store.freeQuota,
-    findKeyChain: store.findKeyChain,
   };
 }

@@ -177,7 +177,6 @@ export function withoutDecryption(store: ObjectStore): Wrapper<ObjectStore> {
     headBucket: store.headBucket,
     freeQuota: store.freeQuota,
     listBuckets: store.listBuckets,
-    findKeyChain: store.findKeyChain,
     list: store.list,
     listVersions: store.listVersions,
     listParts: store.listParts,

@@ -47,7 +47,8 @@ async function start(roles: Partial<BucketSites>) {
       Promise.reject(new CopysetError('site.unreachable', 'the site is down'));
     const services = { ...storage.services, store, forwarder: { forward } };
     const records: RequestRecord[] = [];
-    const credentials = storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, store });
+    const { keys } = storage.services;
+    const credentials = storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, keys });
     const log = (record: RequestRecord) => void records.push(record);
     const api = {
       ...bucketRules(store),

@@ -91,8 +91,7 @@ function limitedStore(store: ObjectStore, limits: AclLimits): Wrapper<ObjectStor
     abortUpload: store.abortUpload,
     commitCheckpoint: store.commitCheckpoint,
     listParts: store.listParts,
-    // The server makes these calls for itself.
+    // The server makes this call for itself.
     freeQuota: store.freeQuota,
-    findKeyChain: store.findKeyChain,
   };
 }

@@ -43,6 +43,5 @@ export function inSameBuckets(store: ObjectStore, bucketIds: BucketIds): Wrapper
     // These calls use no existing bucket.
     createBucket: store.createBucket,
     listBuckets: store.listBuckets,
-    findKeyChain: store.findKeyChain,
   };
 }

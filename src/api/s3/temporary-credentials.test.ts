@@ -32,7 +32,7 @@ function issue(source: Grant['source'], more: Partial<Grant> = {}) {
     root: testKey,
     accountId: testAccountId,
     dataKey: undefined,
-    store: s3.storage.store,
+    keys: s3.storage.services.keys,
   });
   return issueTemporaryCredentials(
     { credentials, clock: systemClock, random },

@@ -64,7 +64,6 @@ function edgeStore(parts: EdgeStoreParts, reads: Reads): Wrapper<ObjectStore> {
     listVersions: async (bucket, ...rest) => await store.listVersions(served(bucket), ...rest),
     // The edge's catalog lacks the records that these calls read.
     freeQuota: atUpstream,
-    findKeyChain: atUpstream,
     listParts: atUpstream,
     listUploads: atUpstream,
     listLocks: atUpstream,

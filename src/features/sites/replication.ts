@@ -23,6 +23,7 @@ import type { GroupStatus } from '../../contracts/admin/group-service.ts';
 import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../../contracts/admin/replication-status.ts';
 import type { Kept, UndoService } from '../../contracts/admin/undo-service.ts';
 import type { Verification } from '../../contracts/admin/verification.ts';
+import type { KeyStore } from '../../store/access/credentials.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { SiteRoles } from '../../store/catalog/records/bucket-sites.ts';
 import type { Cluster } from '../../store/cluster/cluster.ts';
@@ -266,6 +267,10 @@ export type Replication = {
    * `site.unreachable`; a write may then have taken effect.
    */
   guard(store: ObjectStore): ObjectStore;
+  /**
+   * The lookup rejects with `site.unreachable` if it cannot tell whether the partner has a key that this site lacks.
+   */
+  guardKeys(keys: KeyStore): KeyStore;
   /**
    * Creates a bucket from its record. In a protected pair, the active site does so, and gives it another id. A bucket
    * that `staysHere` gets no standby until it is filled, and only the active site may create one. Rejects with

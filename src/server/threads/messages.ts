@@ -126,7 +126,6 @@ const storeVerbs: Signatures<Contracts['store']> = {
   headBucket: { args: 1, options: { withRules: true, awaitsHome: true, hasFailed: true, isForStranger: true } },
   freeQuota: { args: 1, options: {} },
   listBuckets: { args: 0, options: { page: true, requester: true } },
-  findKeyChain: { args: 1, options: {} },
   put: {
     args: 3,
     options: { origin: true, requester: true, condition: true, md5Etag: true, addsChecksum: true, isInternal: true },
@@ -234,6 +233,7 @@ export const verbsOf: { readonly [Name in keyof Contracts]: Signatures<Contracts
     },
     openPlan: { args: 1, options: { requester: true } },
   },
+  keys: { findKeyChain: { args: 1, options: {} } },
   mirror: { askMirror: { args: 1, options: {} } },
 };
 

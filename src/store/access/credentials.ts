@@ -8,7 +8,9 @@ import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import type { TeamLimits } from '../../base/teams/team.ts';
 import { type Policy, parseKeyPolicy } from '../../contracts/policy/policy.ts';
+import { findKeyChain } from '../catalog/access-keys.ts';
 import { type AccessKeyRecord, isRoleId, roleId, roleName, type TrustRecord } from '../catalog/records/access-key.ts';
+import type { Kv } from '../kv/kv.ts';
 
 /** The user of an access key, as named in policies, together with the policy that the operator gave the key. */
 export type User = {
@@ -117,22 +119,26 @@ export function rootCredentials(key: AccessKey): Credentials {
 
 export type KeyStore = {
   /** The key and its ancestors, nearest first; empty if the key cannot be used. */
-  findKeyChain(accessKeyId: string, options?: CallOptions): Promise<readonly AccessKeyRecord[]>;
+  readonly findKeyChain: (accessKeyId: string, options?: CallOptions) => Promise<readonly AccessKeyRecord[]>;
 };
+
+export function catalogKeys(kv: Kv): KeyStore {
+  return { findKeyChain: (accessKeyId, options) => findKeyChain(kv, accessKeyId, options) };
+}
 
 type CredentialsOptions = {
   readonly root: AccessKey;
   readonly accountId: string;
   /** The key that decrypts the secrets of all non-root keys. Undefined if the root key cannot decrypt this data key. */
   readonly dataKey: Uint8Array | undefined;
-  readonly store: KeyStore;
+  readonly keys: KeyStore;
 };
 
 /** The maximum number of keys whose decrypted secret and parsed policy are cached. */
 const maxCachedKeys = 1024;
 
 /** The root key and the keys in the catalog. The catalog is read for every request, so that changes apply at once. */
-export function storeCredentials({ root, accountId, dataKey, store }: CredentialsOptions): Credentials {
+export function storeCredentials({ root, accountId, dataKey, keys }: CredentialsOptions): Credentials {
   const rootCredential: Credential = {
     ...root,
     identity: { kind: 'root', accessKeyId: root.accessKeyId, arn: rootArn(accountId) },
@@ -161,7 +167,7 @@ export function storeCredentials({ root, accountId, dataKey, store }: Credential
     find: (accessKeyId, options) =>
       accessKeyId === root.accessKeyId
         ? Promise.resolve(rootCredential)
-        : store.findKeyChain(accessKeyId, options).then((chain) => read(accessKeyId, chain)),
+        : keys.findKeyChain(accessKeyId, options).then((chain) => read(accessKeyId, chain)),
   };
 }
 

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { seededRandom } from '../../base/random.ts';
 import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
-import { addAccessKey, findKeyChain } from '../catalog/access-keys.ts';
+import { addAccessKey } from '../catalog/access-keys.ts';
 import { changeTeamLimits } from '../catalog/team-limits.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
-import { SecretBox, storeCredentials } from './credentials.ts';
+import { catalogKeys, SecretBox, storeCredentials } from './credentials.ts';
 import { teamOf } from './teams.ts';
 
 const text = JSON.stringify({ Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] });
@@ -31,8 +31,7 @@ test('changed limits reach a child key whose credentials are cached', async () =
     const encryptedSecret = box.encrypt(name, 'secret', random);
     await addAccessKey(kv, { accessKeyId: name, name, parent, policy: text, createdAtMs: 0, encryptedSecret });
   }
-  const store = { findKeyChain: (id: string) => findKeyChain(kv, id) };
-  const credentials = storeCredentials({ root, accountId: '0', dataKey: undefined, store });
+  const credentials = storeCredentials({ root, accountId: '0', dataKey: undefined, keys: catalogKeys(kv) });
   for (const wanted of [undefined, limits, { requests: 6 }, undefined]) {
     await changeTeamLimits(kv, 'lab', () => wanted, {});
     const found = await credentials.find('job');

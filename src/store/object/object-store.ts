@@ -4,7 +4,6 @@ import { CopysetError } from '../../base/errors.ts';
 import { shareOf } from '../../base/teams/fair-shares.ts';
 import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
 import type { CheckpointCalls } from '../../contracts/checkpoints/contract.ts';
-import { findKeyChain } from '../catalog/access-keys.ts';
 import { findBucket, removeBucket, scanBucketPage } from '../catalog/buckets.ts';
 import { ListingGaps } from '../catalog/listing-gaps.ts';
 import { freeQuota } from '../catalog/quotas.ts';
@@ -64,7 +63,6 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
     },
     freeQuota: async (name, options) =>
       freeQuota(context.kv, (await findBucket(context.kv, name, options)).record, options),
-    findKeyChain: (accessKeyId, options) => findKeyChain(context.kv, accessKeyId, options),
     listBuckets: ({ page, ...options } = {}) =>
       Array.fromAsync(scanBucketPage(context.kv, page, options), listedBucket),
     put: (bucket, key, object, options = {}) => putObject(charging(options), { bucket, key }, object, options),

@@ -46,7 +46,6 @@ import type { Attributed, BucketChangeOptions, NotificationRule } from '../../co
 import type { ObjectLockSetting, VersionLock } from '../../contracts/s3/object-lock.ts';
 import type { BucketId, UploadId } from '../../contracts/storage/ids.ts';
 import type { BucketPage } from '../catalog/buckets.ts';
-import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
 import type { FilePiece, Piece, PieceOptions } from '../replica/piece.ts';
 import type { Announced } from './announcement.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
@@ -443,8 +442,6 @@ type ObjectCalls = {
   readonly listBuckets: (
     options?: CallOptions & Charged & { readonly page?: BucketPage },
   ) => Promise<readonly ListedBucket[]>;
-  /** Returns the access key followed by its ancestors, nearest first. The list is empty if the key cannot be used. */
-  readonly findKeyChain: (accessKeyId: string, options?: CallOptions) => Promise<readonly AccessKeyRecord[]>;
 
   readonly put: (
     bucket: string,

@@ -38,7 +38,8 @@ async function startSite(bucket: Partial<BucketInfo>) {
         },
       }),
   };
-  const credentials = storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, store });
+  const { keys } = storage.services;
+  const credentials = storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, keys });
   const record = (request: RequestRecord) => void site.records.push(request);
   const api = {
     ...bucketRules(store),

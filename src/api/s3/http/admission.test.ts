@@ -63,8 +63,8 @@ test('a request that has waited too long leaves the queue and takes no permit', 
 
 test('child keys and sessions get no share of their own', async () => {
   const { s3, busy, other, status } = await start({ maxWaitersOfTeam: 0 });
-  const { store } = s3.storage;
-  const credentials = storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, store });
+  const { keys } = s3.storage.services;
+  const credentials = storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, keys });
   const session = await issueTemporaryCredentials(
     { credentials, clock: systemClock, random: systemRandom },
     { source: { accessKeyId: busy.accessKeyId }, durationMs: 600_000 },

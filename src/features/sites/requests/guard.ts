@@ -23,6 +23,7 @@ import type { Wrapper } from '../../../base/wrapper.ts';
 import { commitsFolder } from '../../../contracts/checkpoints/commit-keys.ts';
 import type { CheckpointInfo, CheckpointPage, LatestCheckpoint } from '../../../contracts/checkpoints/contract.ts';
 import type { BucketChangeOptions } from '../../../contracts/s3/notifications.ts';
+import type { KeyStore } from '../../../store/access/credentials.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import {
   isReplica,
@@ -152,11 +153,17 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     listUploads: store.listUploads,
     createBucket: pair.createBucket,
     deleteBucket: pair.deleteBucket,
-    findKeyChain: (id, options = {}) =>
-      parts.exchange.isAlone ? store.findKeyChain(id, options) : parts.pairKeys.findChain(store, id, options),
     listBuckets: pair.listBuckets,
     listCheckpointRules: store.listCheckpointRules,
     freeQuota: store.freeQuota,
+  };
+}
+
+/** In a protected pair, the other site may have created or changed a key. */
+export function guardKeys({ exchange, pairKeys }: GuardParts, keys: KeyStore): Wrapper<KeyStore> {
+  return {
+    findKeyChain: (id, options = {}) =>
+      exchange.isAlone ? keys.findKeyChain(id, options) : pairKeys.findChain(keys, id, options),
   };
 }
 

@@ -7,8 +7,8 @@ import { shareNextCall } from '../../../base/async/shared-call.ts';
 import { deadline } from '../../../base/clock.ts';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import type { KeyStore } from '../../../store/access/credentials.ts';
 import type { AccessKeyRecord } from '../../../store/catalog/records/access-key.ts';
-import type { ObjectStore } from '../../../store/object/store.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { refreshKeys, tryRelease } from '../roles/names/partner.ts';
 import { maxSilenceMs } from '../roles/sets/arbiter.ts';
@@ -54,9 +54,9 @@ export class PairKeys {
     }
   }
 
-  /** Works like `store.findKeyChain`. It rejects with `site.unreachable` if it cannot tell whether a key is missing. */
-  async findChain(store: ObjectStore, id: string, options: CallOptions): Promise<readonly AccessKeyRecord[]> {
-    const chain = await store.findKeyChain(id, options);
+  /** Works like `keys.findKeyChain`. It rejects with `site.unreachable` if it cannot tell whether a key is missing. */
+  async findChain(keys: KeyStore, id: string, options: CallOptions): Promise<readonly AccessKeyRecord[]> {
+    const chain = await keys.findKeyChain(id, options);
     if (chain.length > 0 && chain.every((key) => this.#settled.has(changeOf(key)))) return chain;
     const { partner, isConfirmed } = await this.#check(options);
     if (isConfirmed) for (const key of chain) this.#settled.set(changeOf(key), true);
@@ -65,7 +65,7 @@ export class PairKeys {
     const { leases } = this.#deps;
     const isCurrent = await leases.holds(partner, 'names', { ...options, waitMs: maxAskMs, untilRefused: true });
     if (!isCurrent && !(await refreshKeys(this.#deps, partner, options))) throw withoutProof(partner);
-    return await store.findKeyChain(id, options);
+    return await keys.findKeyChain(id, options);
   }
 
   /** The result names the partner unless a third site decides the keys. */

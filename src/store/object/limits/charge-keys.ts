@@ -60,7 +60,6 @@ export function chargingKeys(store: ObjectStore, limitCalls: Charging, member: M
     headBucket: store.headBucket,
     freeQuota: store.freeQuota,
     listCheckpointRules: store.listCheckpointRules,
-    findKeyChain: store.findKeyChain,
     put: store.put,
     get: store.get,
     head: store.head,

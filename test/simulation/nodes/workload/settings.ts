@@ -1,7 +1,7 @@
 /** Changes settings through any node, and checks that each change is in force on all nodes when its call returns. */
 import { isCopysetError } from '../../../../src/base/errors.ts';
 import { pick } from '../../../../src/base/random.ts';
-import { addAccessKey, changeAccessKey } from '../../../../src/store/catalog/access-keys.ts';
+import { addAccessKey, changeAccessKey, findKeyChain } from '../../../../src/store/catalog/access-keys.ts';
 import { bodyOf } from '../../../support/bodies.ts';
 import { expectExcuse, Violation } from '../../model/violation.ts';
 import type { Request } from '../site/machine.ts';
@@ -42,7 +42,7 @@ const settings: readonly Setting[] = [
       (value) =>
       ({ storage }, call) =>
         changeAccessKey(storage.context.kv, accessKeyId, { policy: String(value) }, call),
-    read: async ({ store }, call) => (await store.findKeyChain(accessKeyId, call))[0]?.policy,
+    read: async ({ storage }, call) => (await findKeyChain(storage.context.kv, accessKeyId, call))[0]?.policy,
   },
 ];
 

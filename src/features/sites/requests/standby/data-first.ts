@@ -50,7 +50,6 @@ export function sendDataFirst(
     headBucket: store.headBucket,
     freeQuota: store.freeQuota,
     listBuckets: store.listBuckets,
-    findKeyChain: store.findKeyChain,
     get: store.get,
     head: store.head,
     list: store.list,
