@@ -8,7 +8,7 @@ import { type Certificate, contextOptions, tlsOptions } from '../api/s3/http/htt
 import { systemClock } from '../base/clock.ts';
 import { isLoopback } from '../base/net/loopback.ts';
 import type { AdminService } from '../contracts/admin/contract.ts';
-import { type Credentials, storeCredentials, catalogKeys } from '../store/access/credentials.ts';
+import { type Credentials, catalogKeys, storeCredentials } from '../store/access/credentials.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
 import type { Storage } from '../store/startup/storage.ts';
 import { guardPaths, type PlaceSettings } from './allowed-directories.ts';

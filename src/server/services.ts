@@ -3,6 +3,7 @@
  */
 
 import type { S3Services } from '../api/s3/services.ts';
+import { checkpointCalls } from '../features/checkpoints/questions.ts';
 import type { MirrorService } from '../features/hub/mirror/contract.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
 import type { Sites } from '../features/sites/admin/parts.ts';
@@ -23,6 +24,7 @@ export type Services = S3Services & {
 export function localServices(context: ObjectContext) {
   return {
     store: createObjectStore(context),
+    checkpoints: checkpointCalls(context),
     limitCalls: context.teamLimiter.calls,
     keys: catalogKeys(context.kv),
   } satisfies Services;
@@ -42,6 +44,7 @@ export function servicesOf({ storage, sites, mirror }: ServiceSources, { canForw
   const local = localServices({ ...storage.context, kv: storage.clientKv });
   return {
     store: replication.guard(local.store),
+    checkpoints: replication.guardCheckpoints(local.checkpoints),
     keys: replication.guardKeys(local.keys),
     limitCalls: local.limitCalls,
     forwarder: canForward ? { forward: sites.forward } : undefined,

@@ -20,7 +20,6 @@ import { isUrl } from '../contracts/storage/volume-location.ts';
 import type { OwnEtcd } from '../features/backup/catalog-copy/keep-log.ts';
 import { startCatalogCopies } from '../features/backup/catalog-copy/start.ts';
 import { comparedBackupKey, startBackups } from '../features/backup/start.ts';
-import { checkpointCalls } from '../features/checkpoints/questions.ts';
 import { startCheckpoints } from '../features/checkpoints/start.ts';
 import { createEdges, reportEdges } from '../features/edge/site/start.ts';
 import { startEvents } from '../features/events/start.ts';
@@ -501,7 +500,6 @@ async function startStorage(
     blockMemory: opened.memory,
     keys: await connectKeys({ catalog, directory }, options),
     webhooks: options.webhooks?.map(({ name }) => name),
-    checkpointCalls,
     readAhead: options.readAhead === 'on' ? { metrics } : undefined,
     verifiedForMs: options.verifyReads === 'always' ? 0 : verifiedForMs,
     ...bucketDefaultsOf(store, options),

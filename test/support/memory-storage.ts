@@ -8,7 +8,6 @@ import { newMasterKeys } from '../../src/base/encryption/master-keys.ts';
 import { BlockMemory } from '../../src/base/memory/block-memory.ts';
 import { type Random, seededRandom, systemRandom } from '../../src/base/random.ts';
 import { newId, type VolumeId } from '../../src/contracts/storage/ids.ts';
-import { checkpointCalls } from '../../src/features/checkpoints/questions.ts';
 import { localServices } from '../../src/server/services.ts';
 import type { CacheTier } from '../../src/store/cache/cache-tier.ts';
 import { MemoryCache } from '../../src/store/cache/memory-cache.ts';
@@ -158,7 +157,6 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     nodes: new ManifestNodes(),
     keys: { ring: new KeyRing(async () => masterKeys, clock) },
     readAhead: options.readAhead && new ReadAhead({ clock, blocks, cache, memory, ...options.readAhead }),
-    checkpointCalls,
     limits,
     bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 16 * 1024, md5Etags: true, ...options.bucketDefaults },
     copiesSource: 'chosen',

@@ -1,8 +1,11 @@
-/** A wrapper of the object store or the catalog must name every method. src/base/wrapper.ts says why. */
+/**
+ * A wrapper of a service, such as the object store, or of the catalog must name every method. src/base/wrapper.ts says
+ * why.
+ */
 import type { ArrowFunctionExpression, Function as FunctionNode } from 'oxc-parser';
 import { isTestCode, productPath, type Rule, type Source, type Violation } from './source.ts';
 
-const contract = /: (ObjectStore|Kv)$/;
+const contract = /: (ObjectStore|Checkpoints|KeyStore|LimitCalls|Forwarder|MirrorService|Kv)$/;
 
 export const explicitWrappers: Rule = (sources) =>
   sources.filter(({ path }) => productPath(path) !== undefined && !isTestCode(path)).flatMap(silentWrappers);

@@ -62,7 +62,6 @@ export function auditingAccess(store: ObjectStore, begin: BeginAccessChange): Wr
     acquireLock: store.acquireLock,
     renewLock: store.renewLock,
     releaseLock: store.releaseLock,
-    commitCheckpoint: store.commitCheckpoint,
     // These calls change no object.
     get: store.get,
     head: store.head,
@@ -73,10 +72,6 @@ export function auditingAccess(store: ObjectStore, begin: BeginAccessChange): Wr
     listParts: store.listParts,
     listBuckets: store.listBuckets,
     listLocks: store.listLocks,
-    listCheckpointRules: store.listCheckpointRules,
-    listCheckpoints: store.listCheckpoints,
-    latestCheckpoint: store.latestCheckpoint,
-    checkpointProgress: store.checkpointProgress,
     freeQuota: store.freeQuota,
   };
 }

@@ -172,7 +172,6 @@ export function withoutDecryption(store: ObjectStore): Wrapper<ObjectStore> {
     acquireLock: store.acquireLock,
     renewLock: store.renewLock,
     releaseLock: store.releaseLock,
-    commitCheckpoint: store.commitCheckpoint,
     // These calls return no content of objects.
     headBucket: store.headBucket,
     freeQuota: store.freeQuota,
@@ -182,10 +181,6 @@ export function withoutDecryption(store: ObjectStore): Wrapper<ObjectStore> {
     listParts: store.listParts,
     listUploads: store.listUploads,
     listLocks: store.listLocks,
-    listCheckpointRules: store.listCheckpointRules,
-    listCheckpoints: store.listCheckpoints,
-    latestCheckpoint: store.latestCheckpoint,
-    checkpointProgress: store.checkpointProgress,
   };
 }
 

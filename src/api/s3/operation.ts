@@ -14,6 +14,7 @@ import type { Action, ConditionValues, Resource } from '../../contracts/policy/a
 import type { WriteOrigin } from '../../contracts/s3/notifications.ts';
 import { writeErrorXml, writeXml, type XmlFields, xmlPieces } from '../../contracts/s3/write-xml.ts';
 import type { Identity } from '../../store/access/credentials.ts';
+import type { Checkpoints } from '../../store/object/checkpoint-contract.ts';
 import type { ObjectReader, ObjectStore } from '../../store/object/store.ts';
 import type { BeginAccessChange } from './access-changes.ts';
 import type { Payload } from './body.ts';
@@ -30,6 +31,8 @@ export type Call<T extends Target = Target> = {
   readonly headers: HeaderFields;
   readonly body: Payload;
   readonly store: ObjectStore;
+  /** Few requests need the checkpoints, so their wrapper is made on demand. */
+  readonly checkpoints: () => Checkpoints;
   readonly identity: Identity;
   /** The client whose memory quota is charged for the request. */
   readonly requester: Requester;

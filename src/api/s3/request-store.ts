@@ -1,17 +1,18 @@
-/** Assembles the wrappers of the object store that depend on the sender of a request. */
+/** Assembles the wrappers of the object store and the checkpoints that depend on the sender of a request. */
 
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Membership } from '../../base/teams/team.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
 import type { BucketIds } from '../../contracts/storage/ids.ts';
 import type { Identity } from '../../store/access/credentials.ts';
-import { chargingKeys } from '../../store/object/limits/charge-keys.ts';
+import type { Checkpoints } from '../../store/object/checkpoint-contract.ts';
+import { chargingKeys, keyCounter } from '../../store/object/limits/charge-keys.ts';
 import type { ObjectStore, WriteOptions } from '../../store/object/store.ts';
 import { auditingAccess, type BeginAccessChange } from './access-changes.ts';
 import { type AclLimits, unlimited } from './authorizer.ts';
 import { hasEdgesKey, withoutDecryption } from './edge-requests.ts';
 import type { RequestHead } from './request.ts';
-import { inSameBuckets } from './same-buckets.ts';
+import { inSameBuckets, withBucketIds } from './same-buckets.ts';
 import type { S3Services } from './services.ts';
 
 type Request = {
@@ -35,6 +36,30 @@ export function storeForRequest(
   if (limits !== unlimited) store = limitedStore(store, limits);
   if (requester.limits?.requests !== undefined) store = chargingKeys(store, services.limitCalls, requester);
   return store;
+}
+
+/**
+ * Returns the checkpoints for one request. Like the store, they stay in the request's buckets, and a long listing costs
+ * more. The other wrappers do not apply: the questions are listings, which an ACL allows as a whole and which return no
+ * content. A commit needs a policy, and gives no version an ACL or tags.
+ */
+export function checkpointsForRequest(
+  { checkpoints, limitCalls }: S3Services,
+  { requester, bucketIds }: Pick<Request, 'requester' | 'bucketIds'>,
+): Wrapper<Checkpoints> {
+  const bound = withBucketIds(bucketIds);
+  return {
+    listCheckpoints: (bucket, query, options) => {
+      const listing = checkpoints.listCheckpoints(bucket, query, bound(options));
+      if (requester.limits?.requests === undefined) return listing;
+      return keyCounter(limitCalls, requester)(listing, (page) => page.checkpoints.length);
+    },
+    // Each of these calls concerns one bucket or checkpoint, for which the request has already paid.
+    listCheckpointRules: (bucket, options) => checkpoints.listCheckpointRules(bucket, bound(options)),
+    latestCheckpoint: (bucket, run, options) => checkpoints.latestCheckpoint(bucket, run, bound(options)),
+    checkpointProgress: (bucket, path, options) => checkpoints.checkpointProgress(bucket, path, bound(options)),
+    commitCheckpoint: (bucket, request, options) => checkpoints.commitCheckpoint(bucket, request, bound(options)),
+  };
 }
 
 /** If an ACL or tags have allowed a request, this wrapper enforces the restrictions that come with them. */
@@ -78,18 +103,13 @@ function limitedStore(store: ObjectStore, limits: AclLimits): Wrapper<ObjectStor
     list: store.list,
     listVersions: store.listVersions,
     listUploads: store.listUploads,
-    listCheckpoints: store.listCheckpoints,
-    latestCheckpoint: store.latestCheckpoint,
-    checkpointProgress: store.checkpointProgress,
     // No ACL allows these operations, and no policy can make them depend on the tags of an object.
     createBucket: store.createBucket,
     changeBucket: store.changeBucket,
     deleteBucket: store.deleteBucket,
     listBuckets: store.listBuckets,
-    listCheckpointRules: store.listCheckpointRules,
     delete: store.delete,
     abortUpload: store.abortUpload,
-    commitCheckpoint: store.commitCheckpoint,
     listParts: store.listParts,
     // The server makes this call for itself.
     freeQuota: store.freeQuota,

@@ -22,7 +22,7 @@ import type { S3Limits } from './limits.ts';
 import { type Call, defaultRegion, type Reply } from './operation.ts';
 import { operations } from './operations/operations.ts';
 import type { RequestHead, Target } from './request.ts';
-import { storeForRequest } from './request-store.ts';
+import { checkpointsForRequest, storeForRequest } from './request-store.ts';
 import type { S3Services } from './services.ts';
 import { unverifiedAccessKeyId } from './signature/authenticate.ts';
 import type { StsCall, TokenService } from './sts/token-service.ts';
@@ -112,6 +112,7 @@ export class S3Api {
       identity,
       headers,
       store,
+      checkpoints: () => checkpointsForRequest(this.#services, request),
       audit: incoming.audit,
       region: this.#region,
       ownSite,

@@ -1,7 +1,10 @@
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
-import { startTestS3Api } from '../../../test/support/s3-api.ts';
+import { errorCode, startTestS3Api } from '../../../test/support/s3-api.ts';
+import { seededRandom } from '../../base/random.ts';
+import { type BucketId, type BucketIds, newId } from '../../contracts/storage/ids.ts';
+import { checkpointsForRequest } from './request-store.ts';
 import { inSameBuckets } from './same-buckets.ts';
 
 const Resource = ['arn:aws:s3:::bucket', 'arn:aws:s3:::bucket/*'];
@@ -27,8 +30,18 @@ test.each([
   expect([await api.keys(), (await store.headBucket('bucket')).documents.policy]).toEqual([['new'], undefined]);
 });
 
+test('a request about checkpoints stays in the bucket for which it was authorized', async () => {
+  // The authorizer has seen an earlier bucket of this name.
+  const id = newId<BucketId>(seededRandom(99));
+  await using api = await startTestS3Api({
+    accessOf: async () => ({ id, policy: undefined, acl: 'private', hasObjectAcls: false }),
+  });
+  for (const query of ['copyset-checkpoints', 'copyset-checkpoint-rules'])
+    expect(errorCode(await api.get(`/bucket?${query}`))).toBe('NoSuchBucket');
+});
+
 test('every call that names a bucket checks its id', async () => {
-  const { store: shared } = await startMemoryStorage({ volumes: 3 });
+  const { store: shared, services } = await startMemoryStorage({ volumes: 3 });
   const [bucket, key, headers] = ['taken', 'key', { metadata: {} }];
   const body = () => bodyOf(Uint8Array.of(1));
   const prepare = async (name: string) => {
@@ -39,7 +52,9 @@ test('every call that names a bucket checks its id', async () => {
   const [taken, own] = [await prepare(bucket), await prepare('own')];
   const query = { prefix: '', delimiter: '', after: '', limit: 1 };
   const lock = { bucket, name: key, ttlMs: 1000, token: 1 };
-  const store = inSameBuckets(shared, new Map([[bucket, 'missing']]));
+  const bucketIds: BucketIds = new Map([[bucket, 'missing']]);
+  const store = inSameBuckets(shared, bucketIds);
+  const checkpoints = checkpointsForRequest(services, { bucketIds, requester: { team: 'a' } });
   const calls = {
     changeBucket: () => store.changeBucket(bucket, { tags: {} }),
     deleteBucket: () => store.deleteBucket(bucket),
@@ -66,13 +81,15 @@ test('every call that names a bucket checks its id', async () => {
     renewLock: () => store.renewLock(lock),
     releaseLock: () => store.releaseLock(lock),
     listLocks: () => store.listLocks(bucket, query),
-    listCheckpointRules: () => store.listCheckpointRules(bucket),
-    listCheckpoints: () => store.listCheckpoints(bucket, query),
-    latestCheckpoint: () => store.latestCheckpoint(bucket, 'run/'),
-    checkpointProgress: () => store.checkpointProgress(bucket, 'run/1/'),
-    commitCheckpoint: () => store.commitCheckpoint(bucket, { path: 'run/1/', step: 1 }),
+    listCheckpointRules: () => checkpoints.listCheckpointRules(bucket),
+    listCheckpoints: () => checkpoints.listCheckpoints(bucket, query),
+    latestCheckpoint: () => checkpoints.latestCheckpoint(bucket, 'run/'),
+    checkpointProgress: () => checkpoints.checkpointProgress(bucket, 'run/1/'),
+    commitCheckpoint: () => checkpoints.commitCheckpoint(bucket, { path: 'run/1/', step: 1 }),
   };
-  const wrapped = Object.entries(store).filter(([name, call]) => call !== Reflect.get(shared, name));
+  const wrapped = Object.entries({ ...store, ...checkpoints }).filter(
+    ([name, call]) => call !== Reflect.get(shared, name),
+  );
   expect(Object.keys(calls)).toEqual(expect.arrayContaining(wrapped.map(([name]) => name)));
   for (const [name, call] of Object.entries(calls))
     expect.soft(await call().then(() => 'done', String), name).toContain('bucket taken does not exist');

@@ -7,10 +7,15 @@ import type { Wrapper } from '../../base/wrapper.ts';
 import type { BucketIds } from '../../contracts/storage/ids.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 
-export function inSameBuckets(store: ObjectStore, bucketIds: BucketIds): Wrapper<ObjectStore> {
+/** Returns a function that adds the ids to the options of a call. */
+export function withBucketIds(bucketIds: BucketIds) {
   // The signal is named, because a spread leaves out the getters of a class.
-  const bound = <O extends CallOptions>(options: O | undefined) =>
+  return <O extends CallOptions>(options: O | undefined) =>
     ({ ...options, signal: options?.signal, bucketIds }) as CallOptions as O;
+}
+
+export function inSameBuckets(store: ObjectStore, bucketIds: BucketIds): Wrapper<ObjectStore> {
+  const bound = withBucketIds(bucketIds);
   return {
     changeBucket: (name, change, options) => store.changeBucket(name, change, bound(options)),
     deleteBucket: (name, options) => store.deleteBucket(name, bound(options)),
@@ -35,11 +40,6 @@ export function inSameBuckets(store: ObjectStore, bucketIds: BucketIds): Wrapper
     renewLock: (lock, options) => store.renewLock(lock, bound(options)),
     releaseLock: (lock, options) => store.releaseLock(lock, bound(options)),
     listLocks: (bucket, query, options) => store.listLocks(bucket, query, bound(options)),
-    listCheckpointRules: (bucket, options) => store.listCheckpointRules(bucket, bound(options)),
-    listCheckpoints: (bucket, query, options) => store.listCheckpoints(bucket, query, bound(options)),
-    latestCheckpoint: (bucket, run, options) => store.latestCheckpoint(bucket, run, bound(options)),
-    checkpointProgress: (bucket, path, options) => store.checkpointProgress(bucket, path, bound(options)),
-    commitCheckpoint: (bucket, request, options) => store.commitCheckpoint(bucket, request, bound(options)),
     // These calls use no existing bucket.
     createBucket: store.createBucket,
     listBuckets: store.listBuckets,

@@ -1,26 +1,30 @@
 import { expect, test } from 'vitest';
-import { saveSteps } from '../../../test/features/checkpoints/support.ts';
+import { jobStore, saveSteps } from '../../../test/features/checkpoints/support.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
-import { chargingKeys } from '../../store/object/limits/charge-keys.ts';
+import { checkpointsForRequest } from '../../api/s3/request-store.ts';
 
 const run = 'run/';
 
-/** Returns a store with one run of 101 checkpoints. */
+/** Returns the services of a store with one run of 101 checkpoints. */
 async function start() {
-  const { store } = await startMemoryStorage({ volumes: 4 });
+  const { store, services } = await startMemoryStorage({ volumes: 4 });
   await store.createBucket('runs');
   await saveSteps(
-    store,
+    jobStore(services),
     Array.from({ length: 101 }, (_, step) => step),
   );
-  return store;
+  return services;
 }
 
 test("a team's questions take turns, and those of another team pass them", async () => {
-  const store = await start();
+  const { checkpoints } = await start();
   const answered: string[] = [];
   const ask = async (team: string) => {
-    await store.listCheckpoints('runs', { prefix: run }, { requester: { team, key: team, address: '192.0.2.1' } });
+    await checkpoints.listCheckpoints(
+      'runs',
+      { prefix: run },
+      { requester: { team, key: team, address: '192.0.2.1' } },
+    );
     answered.push(team);
   };
   await Promise.all([...Array.from({ length: 10 }, () => ask('busy')), ask('other')]);
@@ -30,7 +34,11 @@ test("a team's questions take turns, and those of another team pass them", async
 test('every 100 checkpoints that are listed cost another request', async () => {
   const charges: number[] = [];
   const chargeRequests = async (_: unknown, requests: number) => void charges.push(requests);
-  const store = chargingKeys(await start(), { chargeRequests }, { team: 'a', limits: { requests: 1 } });
-  await store.listCheckpoints('runs', { prefix: '' });
+  const services = await start();
+  const checkpoints = checkpointsForRequest(
+    { ...services, limitCalls: { ...services.limitCalls, chargeRequests } },
+    { requester: { team: 'a', limits: { requests: 1 } }, bucketIds: new Map() },
+  );
+  await checkpoints.listCheckpoints('runs', { prefix: '' });
   expect(charges).toEqual([1]);
 });

@@ -1,4 +1,5 @@
-/** Implements the calls of the object API about checkpoints. latest.ts, judge.ts and commit.ts make the decisions. */
+/** Implements the contract `Checkpoints`. latest.ts, judge.ts and commit.ts make the decisions. */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -17,8 +18,9 @@ import { changedRules, patternOf } from '../../contracts/checkpoints/rules.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { mayLackVersions } from '../../store/catalog/replicated.ts';
+import type { Checkpoints } from '../../store/object/checkpoint-contract.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import type { Charged, StoreCheckpointCalls } from '../../store/object/store.ts';
+import type { Charged } from '../../store/object/store.ts';
 import { commit } from './commit.ts';
 import { readDurability } from './describe.ts';
 import { findRuns } from './find-runs.ts';
@@ -39,7 +41,7 @@ const capacity = { capacity: 16, capacityOfTeam: 2, maxWaitersOfTeam: 4096 };
 
 type Options = CallOptions & Charged;
 
-export function checkpointCalls(context: ObjectContext): StoreCheckpointCalls {
+export function checkpointCalls(context: ObjectContext): Checkpoints {
   // Listings and commits can take long, so they have their own permits and cannot hold up a job that starts.
   const listings = new TeamSemaphore('listings of checkpoints', capacity);
   const commits = new TeamSemaphore('commits of checkpoints', capacity);

@@ -3,13 +3,15 @@ import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { edgeServices } from './edge-store.ts';
 
-test("an edge's store refers writes to the upstream, and reads of a bucket that it has not listed", async () => {
+test("an edge's store refers writes and checkpoints to the upstream, and reads of a bucket that it has not listed", async () => {
   const { context, store } = await startMemoryStorage({ volumes: 3 });
   const [bucket, key, headers] = ['models', 'key', { metadata: {} }];
   await store.createBucket(bucket);
   // Only downloads use the fetcher.
   const deps = { context, fetcher: undefined as never, freeBytes: () => 0, serves: () => false };
-  const { store: edge } = edgeServices(deps, () => expect.unreachable('only the S3 API forwards requests'));
+  const { store: edge, checkpoints } = edgeServices(deps, () =>
+    expect.unreachable('only the S3 API forwards requests'),
+  );
   const calls = [
     () => edge.get(bucket, key),
     () => edge.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1 }),
@@ -21,6 +23,11 @@ test("an edge's store refers writes to the upstream, and reads of a bucket that 
     () => edge.createBucket('other'),
     () => edge.changeBucket(bucket, { versioning: 'enabled' }),
     () => edge.deleteBucket(bucket),
+    () => checkpoints.listCheckpointRules(bucket),
+    () => checkpoints.listCheckpoints(bucket, { prefix: '' }),
+    () => checkpoints.latestCheckpoint(bucket, 'run/'),
+    () => checkpoints.checkpointProgress(bucket, 'run/1/'),
+    () => checkpoints.commitCheckpoint(bucket, { path: 'run/1/', step: 1 }),
   ];
   for (const call of calls) await expect(call()).rejects.toMatchObject({ code: 'site.not_home' });
 });

@@ -8,6 +8,7 @@
 import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
+import type { Checkpoints } from '../../store/object/checkpoint-contract.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { readableOf, storedBytes, storedRange, withCipher } from '../../store/object/encryption/read-plain.ts';
 import type { Forward, Forwarder } from '../../store/object/forwarded-request.ts';
@@ -38,12 +39,21 @@ function needsUpstream(): never {
 
 const atUpstream = async () => needsUpstream();
 
+/** The edge's catalog lacks the records that these calls read. */
+const checkpoints: Checkpoints = {
+  listCheckpointRules: atUpstream,
+  listCheckpoints: atUpstream,
+  latestCheckpoint: atUpstream,
+  checkpointProgress: atUpstream,
+  commitCheckpoint: atUpstream,
+};
+
 /** Returns the contracts on which the S3 API of an edge is built. */
 export function edgeServices(parts: EdgeStoreParts, forward: Forward) {
   const { context } = parts;
   const reads = new Reads(parts);
   const forwarder: Forwarder = { forward, openPlan: (plan, options = {}) => openPlan(context, reads, plan, options) };
-  return { store: edgeStore(parts, reads), limitCalls: context.teamLimiter.calls, forwarder };
+  return { store: edgeStore(parts, reads), checkpoints, limitCalls: context.teamLimiter.calls, forwarder };
 }
 
 function edgeStore(parts: EdgeStoreParts, reads: Reads): Wrapper<ObjectStore> {
@@ -67,10 +77,6 @@ function edgeStore(parts: EdgeStoreParts, reads: Reads): Wrapper<ObjectStore> {
     listParts: atUpstream,
     listUploads: atUpstream,
     listLocks: atUpstream,
-    listCheckpointRules: atUpstream,
-    listCheckpoints: atUpstream,
-    latestCheckpoint: atUpstream,
-    checkpointProgress: atUpstream,
     // An edge changes nothing itself.
     createBucket: atUpstream,
     changeBucket: atUpstream,
@@ -87,7 +93,6 @@ function edgeStore(parts: EdgeStoreParts, reads: Reads): Wrapper<ObjectStore> {
     acquireLock: atUpstream,
     renewLock: atUpstream,
     releaseLock: atUpstream,
-    commitCheckpoint: atUpstream,
     head: async (bucket, key, options) => (await find({ bucket: served(bucket), key }, options)).info,
     get: async (bucket, key, options = {}) => {
       const { found, info } = await find({ bucket: served(bucket), key }, options);

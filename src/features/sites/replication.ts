@@ -28,6 +28,7 @@ import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { SiteRoles } from '../../store/catalog/records/bucket-sites.ts';
 import type { Cluster } from '../../store/cluster/cluster.ts';
 import type { Kv } from '../../store/kv/kv.ts';
+import type { Checkpoints } from '../../store/object/checkpoint-contract.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import type { BlockLocation } from '../../store/replica/block-store.ts';
@@ -267,6 +268,8 @@ export type Replication = {
    * `site.unreachable`; a write may then have taken effect.
    */
   guard(store: ObjectStore): ObjectStore;
+  /** Works like `guard`. */
+  guardCheckpoints(checkpoints: Checkpoints): Checkpoints;
   /**
    * The lookup rejects with `site.unreachable` if it cannot tell whether the partner has a key that this site lacks.
    */

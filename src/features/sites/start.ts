@@ -62,7 +62,7 @@ import type { SiteParts } from './protocol/parts.ts';
 import type { PartnerOptions, Replication, ReplicationLimits, ReplicationOptions } from './replication.ts';
 import { Availability } from './requests/availability.ts';
 import { answerForwarded, forwardToHomes, refuseWhileStarting } from './requests/forward.ts';
-import { type GuardParts, guardKeys, guardStore } from './requests/guard.ts';
+import { type GuardParts, guardCheckpoints, guardKeys, guardStore } from './requests/guard.ts';
 import { PairKeys } from './requests/pair-keys.ts';
 import { Announcer } from './requests/standby/announcer.ts';
 import { sendDataFirst } from './requests/standby/data-first.ts';
@@ -383,6 +383,7 @@ export function startReplication(options: ReplicationDependencies): Replication 
     compareKeys: (site, call = {}) =>
       deps.keys.compare(site, call).catch((error: unknown) => throwIfBug(error) ?? deps.keys.lastWith(site)),
     guard: (store) => guardStore(deps, sendDataFirst(deps, store)),
+    guardCheckpoints: (checkpoints) => guardCheckpoints(deps, checkpoints),
     guardKeys: (keys) => guardKeys(deps, keys),
     status: async (call = {}) => {
       // The pending changes should include the latest writes. If the catalog refuses commits, the status has older

@@ -209,16 +209,18 @@ const storeVerbs: Signatures<Contracts['store']> = {
   renewLock: { args: 1, options: {} },
   releaseLock: { args: 1, options: {} },
   listLocks: { args: 2, options: { requester: true } },
-  listCheckpointRules: { args: 1, options: { requester: true } },
-  listCheckpoints: { args: 2, options: { requester: true } },
-  latestCheckpoint: { args: 2, options: { requester: true } },
-  checkpointProgress: { args: 2, options: { requester: true } },
-  commitCheckpoint: { args: 2, options: { requester: true, origin: true, fence: true, encryption: true } },
 };
 
 /** The verbs of each service. The compiler compares them with its contract. */
 export const verbsOf: { readonly [Name in keyof Contracts]: Signatures<Contracts[Name]> } = {
   store: storeVerbs,
+  checkpoints: {
+    listCheckpointRules: { args: 1, options: { requester: true } },
+    listCheckpoints: { args: 2, options: { requester: true } },
+    latestCheckpoint: { args: 2, options: { requester: true } },
+    checkpointProgress: { args: 2, options: { requester: true } },
+    commitCheckpoint: { args: 2, options: { requester: true, origin: true, fence: true, encryption: true } },
+  },
   limitCalls: {
     payForRequest: { args: 1, options: {} },
     payForBody: { args: 2, options: {} },

@@ -24,7 +24,7 @@ import type { ListPermits } from './limits/list-costs.ts';
 import type { TeamLimiter } from './limits/team-limiter.ts';
 import type { ReadAhead } from './read-ahead/read-ahead.ts';
 import type { RunningWrites } from './running-writes.ts';
-import type { BucketOptions, StoreCheckpointCalls } from './store.ts';
+import type { BucketOptions } from './store.ts';
 
 export type ObjectLimits = {
   /** The maximum duration of a write request. The grace period of garbage collection is longer than this. */
@@ -114,8 +114,6 @@ export type ObjectContext = {
   readonly keys?: KeySources | undefined;
   /** The names of the webhooks to which buckets may send events. */
   readonly webhooks?: readonly string[] | undefined;
-  /** Creates the methods about checkpoints. features/checkpoints supplies this function. */
-  readonly checkpointCalls?: ((context: ObjectContext) => StoreCheckpointCalls) | undefined;
   readonly limits: ObjectLimits;
   readonly bucketDefaults: BucketOptions;
   /** Where the number of copies in `bucketDefaults` comes from. */

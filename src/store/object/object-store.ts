@@ -1,9 +1,7 @@
 /** Creates the object store, which implements the contract in store.ts. */
 
-import { CopysetError } from '../../base/errors.ts';
 import { shareOf } from '../../base/teams/fair-shares.ts';
 import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
-import type { CheckpointCalls } from '../../contracts/checkpoints/contract.ts';
 import { findBucket, removeBucket, scanBucketPage } from '../catalog/buckets.ts';
 import { ListingGaps } from '../catalog/listing-gaps.ts';
 import { freeQuota } from '../catalog/quotas.ts';
@@ -18,16 +16,6 @@ import { ListPermits } from './limits/list-costs.ts';
 import { changeObject, deleteObject, getObject, headObject, putObject } from './objects.ts';
 import type { Charged, ObjectStore } from './store.ts';
 import { abortUpload, createUpload, listUploadParts, uploadPart } from './uploads.ts';
-
-const refuseQuestion = () => Promise.reject(new CopysetError('bug', 'this store was assembled without checkpoints'));
-
-const withoutCheckpoints: CheckpointCalls = {
-  listCheckpointRules: refuseQuestion,
-  listCheckpoints: refuseQuestion,
-  latestCheckpoint: refuseQuestion,
-  checkpointProgress: refuseQuestion,
-  commitCheckpoint: refuseQuestion,
-};
 
 /** With two verifications at a time, a team's small files get past one huge file. */
 const hashCapacity = { capacity: Number.POSITIVE_INFINITY, capacityOfTeam: 2, maxWaitersOfTeam: 256 };
@@ -52,7 +40,6 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
   });
   return {
     ...appLocks(context),
-    ...(context.checkpointCalls?.(context) ?? withoutCheckpoints),
     createBucket: (name, options = {}) => createBucket(context, name, options),
     changeBucket: (name, change, options = {}) => changeBucket(context, name, { ...options, change }),
     deleteBucket: (name, options) => removeBucket(context.kv, name, options),

@@ -38,7 +38,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
 import type { ByteSource, PooledBuffer } from '../../base/streams/byte-source.ts';
 import type { Requester } from '../../base/teams/fair-shares.ts';
-import type { CheckpointCalls, CheckpointRuleChange } from '../../contracts/checkpoints/contract.ts';
+import type { CheckpointRuleChange } from '../../contracts/checkpoints/contract.ts';
 import type { HubNamespaces, NamespacesChange } from '../../contracts/hub/namespaces.ts';
 import type { CannedAcl, ObjectOwnership } from '../../contracts/s3/acl.ts';
 import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../../contracts/s3/checksum.ts';
@@ -419,19 +419,8 @@ type HeadBucketOptions = CallOptions & {
   readonly isForStranger?: boolean;
 };
 
-/** A commit of a checkpoint is an object, so it can be fenced and encrypted like one. */
-export type CommitOptions = CallOptions &
-  Charged &
-  Attributed &
-  Pick<WriteCondition, 'fence'> &
-  Pick<NewObject, 'encryption'>;
-
-export type StoreCheckpointCalls = CheckpointCalls<CallOptions & Charged, CommitOptions>;
-
-export type ObjectStore = AppLocks & StoreCheckpointCalls & ObjectCalls;
-
 /** No call of a store may depend on `this`, because wrappers pass the calls on as plain functions. */
-type ObjectCalls = {
+export type ObjectStore = AppLocks & {
   readonly createBucket: (name: string, options?: CallOptions & NewBucket) => Promise<BucketInfo>;
   readonly changeBucket: (name: string, change: BucketChange, options?: BucketChangeOptions) => Promise<BucketInfo>;
   readonly deleteBucket: (name: string, options?: CallOptions) => Promise<void>;

@@ -73,7 +73,6 @@ export type StorageOptions = {
   /** Enables read-ahead and provides the registry for its metrics. If this is undefined, read-ahead is off. */
   readonly readAhead?: Pick<ReadAheadOptions, 'metrics'> | undefined;
   readonly webhooks?: ObjectContext['webhooks'];
-  readonly checkpointCalls?: ObjectContext['checkpointCalls'];
   readonly limits?: ObjectLimits;
   /** How long deleted data stays readable for downloads that have begun. By default, twice the limit of a request. */
   readonly keepDeletedMs?: number | undefined;
@@ -175,7 +174,6 @@ export function assembleStorage(options: StorageOptions): Storage {
     keys: options.keys,
     nodes: new ManifestNodes(),
     webhooks: options.webhooks,
-    checkpointCalls: options.checkpointCalls,
     readAhead: readAhead && new ReadAhead({ clock, blocks, cache, memory, ...readAhead }),
     limits,
     copiesSource: options.copiesSource ?? 'chosen',

@@ -1,9 +1,11 @@
 /** The work that one team has configured must hold up neither the thread nor the background work of other teams. */
+
 import { expect, test } from 'vitest';
 import { type Clock, systemClock } from '../../../src/base/clock.ts';
 import { JobRunner } from '../../../src/base/jobs/runner.ts';
 import { silentLog } from '../../../src/base/observe/log.ts';
 import { currentTeam, runForTeam } from '../../../src/base/teams/current-team.ts';
+import { checkpointCalls } from '../../../src/features/checkpoints/questions.ts';
 import { Notifier } from '../../../src/features/events/notifier.ts';
 import { trimQueue } from '../../../src/features/events/queues.ts';
 import { changeBucket, scanBucketPage } from '../../../src/store/catalog/buckets.ts';
@@ -59,11 +61,13 @@ test.each([
   ['checkpoint', checkpointPassesOf, 3, { checkpointRules: { put: { pattern: '*/', keep: 2, graceMs: 0 } } }],
   ['lifecycle', passesOf, 1, { lifecycle: lifecycleOf({ expireAtMs: 0 }) }],
 ])("a new %s rule is applied while another team's buckets never finish", async (_, passes, objects, change) => {
-  const { context, store, addBucket, keysOf } = await start();
+  const { context, addBucket, keysOf } = await start();
+  const checkpoints = checkpointCalls(context);
   for (const name of [...[0, 1, 2, 3, 4, 5].map((at) => `busy-${at}`), 'quiet']) {
     await addBucket(name, name === 'quiet' ? {} : change, objects);
     if ('checkpointRules' in change)
-      for (let step = 1; step <= objects; step++) await store.commitCheckpoint(name, { path: `${name}/${step}`, step });
+      for (let step = 1; step <= objects; step++)
+        await checkpoints.commitCheckpoint(name, { path: `${name}/${step}`, step });
   }
   using hanging = withHangingDeletes(context.kv);
   const round = passes({ ...context, kv: hanging.kv, clock: eager }).round();

@@ -33,19 +33,19 @@ function restore(backups: Backups, snapshot: Snapshot, options: RestoreOptions) 
 
 test.each(['runs', 'other'])('a committed run is intact after a restore into the bucket %s', async (into) => {
   const backups = await start();
-  const { store } = backups.storage;
+  const { store, checkpoints } = backups.storage.services;
   const upload = {
     bucket: 'runs',
     key: 'run/step-1100/parts',
     id: await store.createUpload('runs', 'run/step-1100/parts', { headers: { metadata: {} } }),
   };
   await store.completeUpload(upload, { parts: [await store.putPart(upload, 1, bodyOf(Buffer.alloc(9000, 1)))] });
-  for (const step of steps) await store.commitCheckpoint('runs', { path: `run/step-${step}/`, step });
+  for (const step of steps) await checkpoints.commitCheckpoint('runs', { path: `run/step-${step}/`, step });
   const snapshot = await backups.backUp();
   await remove(backups, [...(await etagsIn(backups)).keys()]);
   await store.deleteBucket('runs');
   await restore(backups, snapshot, { into });
-  expect(await store.latestCheckpoint(into, 'run/')).toMatchObject({ checkpoint: { step: 1100 }, warnings: [] });
+  expect(await checkpoints.latestCheckpoint(into, 'run/')).toMatchObject({ checkpoint: { step: 1100 }, warnings: [] });
 });
 
 test('a new bucket gets no last file whose shard the backup has lost', async () => {

@@ -5,35 +5,34 @@ import { commitKey } from '../../../src/contracts/checkpoints/commit-keys.ts';
 import type { BlockName } from '../../../src/contracts/storage/block-name.ts';
 import { choose } from '../../../src/features/checkpoints/latest.ts';
 import { RunReader } from '../../../src/features/checkpoints/run-reader.ts';
+import { localServices } from '../../../src/server/services.ts';
 import { changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
 import { versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { withCommit } from '../../../src/store/kv/kv.ts';
-import { createObjectStore } from '../../../src/store/object/object-store.ts';
 import { findObject } from '../../../src/store/object/objects.ts';
-import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { bodyOf } from '../../support/bodies.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
-import { commitStep, filesOf, putFiles, putRule, saveSteps } from './support.ts';
+import { commitStep, filesOf, type JobStore, jobStore, putFiles, putRule, saveSteps } from './support.ts';
 
 const lostBlock = `${'0'.repeat(64)}1e` as BlockName;
 
 async function start() {
   const storage = await startMemoryStorage({ volumes: 3 });
   await storage.store.createBucket('runs');
-  return storage;
+  return { ...storage, store: jobStore(storage.services) };
 }
 
-async function answer(store: ObjectStore): Promise<string> {
+async function answer(store: JobStore): Promise<string> {
   const latest = await store.latestCheckpoint('runs', 'run/');
   if (latest.outcome !== 'found') return latest.outcome;
   return `step ${latest.checkpoint.step}${latest.warnings.length > 0 ? ' with a warning' : ''}`;
 }
 
-const overwrite = (store: ObjectStore, step: number) => putFiles(store, [`run/step-${step}/y`], 10, 1);
-const putText = (store: ObjectStore, key: string, text: string) =>
+const overwrite = (store: JobStore, step: number) => putFiles(store, [`run/step-${step}/y`], 10, 1);
+const putText = (store: JobStore, key: string, text: string) =>
   store.put('runs', key, { headers: { metadata: {} }, body: bodyOf(utf8(text)) });
 
-test.each<[string, string, (store: ObjectStore) => Promise<unknown>]>([
+test.each<[string, string, (store: JobStore) => Promise<unknown>]>([
   ['a stray file', 'step 3', (store) => putFiles(store, ['run/debug/nan_batch_step_350.pt', 'run/step-3/eval.json'])],
   ['an open upload', 'step 3', (store) => store.createUpload('runs', 'run/step-3/a', { headers: { metadata: {} } })],
   ['a save without a commit', 'step 3', (store) => putFiles(store, filesOf(4))],
@@ -201,7 +200,7 @@ test('a commit that loses the race against a higher step is refused', async () =
     await racing;
     return context.kv.commit(commit);
   });
-  await expect(commitStep(createObjectStore({ ...context, kv }), 1)).rejects.toThrow('has reached step 2');
+  await expect(commitStep(localServices({ ...context, kv }).checkpoints, 1)).rejects.toThrow('has reached step 2');
   expect(await answer(store)).toBe('step 2');
 });
 
@@ -257,7 +256,7 @@ test('an old commit that cannot be read stops no job, and the newest one only un
     const { version } = await findObject(context, { bucket: 'runs', key: commitKey('run/', number) }, {});
     const lost = { ...version.record, blocks: version.record.blocks.map((block) => ({ ...block, name: lostBlock })) };
     await context.kv.commit({ put: [{ key: version.key, value: versionCodec.encode(lost) }] });
-    return createObjectStore({ ...context });
+    return jobStore(localServices({ ...context }));
   };
   const restarted = await without(0);
   expect(await answer(restarted)).toBe('step 3');

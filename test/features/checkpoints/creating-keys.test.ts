@@ -5,13 +5,13 @@ import { checkpointPassesOf, putRule } from './support.ts';
 
 test('a key that only creates objects makes a rule delete in its own run, and versioning keeps the data', async () => {
   await using api = await startTestS3Api();
-  const { store, context } = api.storage;
+  const { store, services, context } = api.storage;
   await store.createBucket('runs');
   await store.changeBucket('runs', { versioning: 'enabled' });
   await putRule(store, {});
   const { headers } = await api.put('/runs/own/1', 'real');
   await api.put('/runs/own/2', 'real', [['x-amz-tagging', 'copyset-keep=']]);
-  for (const step of [1, 2]) await store.commitCheckpoint('runs', { path: `own/${step}`, step });
+  for (const step of [1, 2]) await services.checkpoints.commitCheckpoint('runs', { path: `own/${step}`, step });
 
   const Condition = { Null: { 's3:if-none-match': 'false' } };
   const key = await api.createKey('job', [

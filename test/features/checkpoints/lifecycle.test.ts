@@ -5,12 +5,13 @@ import { dayMs } from '../../../src/base/units.ts';
 import { commitKey, markKey } from '../../../src/contracts/checkpoints/commit-keys.ts';
 import { lifecycleOf, passesOf } from '../../support/lifecycle.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
-import { filesOf, putFiles, saveSteps } from './support.ts';
+import { filesOf, jobStore, putFiles, saveSteps } from './support.ts';
 
 async function start(prefix = '') {
   const time = { nowMs: systemClock.wallMs() };
   const clock = { ...systemClock, wallMs: () => time.nowMs++ };
-  const { store, context } = await startMemoryStorage({ volumes: 3, clock });
+  const { services, context } = await startMemoryStorage({ volumes: 3, clock });
+  const store = jobStore(services);
   await store.createBucket('runs');
   await store.changeBucket('runs', { versioning: 'enabled', lifecycle: lifecycleOf({ prefix, expireAfterDays: 30 }) });
   const keysAfterExpiry = async () => {

@@ -11,32 +11,41 @@ import { checkpointHealth } from '../../../src/features/checkpoints/health.ts';
 import { CheckpointPasses } from '../../../src/features/checkpoints/passes.ts';
 import { readabilityCheck } from '../../../src/features/checkpoints/readable.ts';
 import { allCheckpointPasses } from '../../../src/features/checkpoints/records.ts';
+import { localServices } from '../../../src/server/services.ts';
 import { listBuckets } from '../../../src/store/catalog/buckets.ts';
 import { setQuota } from '../../../src/store/catalog/quotas.ts';
 import { enqueueRepairs } from '../../../src/store/catalog/repair-queue.ts';
 import { withCommit } from '../../../src/store/kv/kv.ts';
-import { createObjectStore } from '../../../src/store/object/object-store.ts';
-import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { remedyByHand } from '../../support/advice.ts';
 import { hideRecord } from '../../support/hidden-record.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
 import { beforeQueueReads } from '../../support/watched-queue.ts';
-import { checkpointPassesOf, commitStep, filesOf, putFiles, putRule, saveSteps } from './support.ts';
+import {
+  checkpointPassesOf,
+  commitStep,
+  filesOf,
+  type JobStore,
+  jobStore,
+  putFiles,
+  putRule,
+  saveSteps,
+} from './support.ts';
 
 const everything = { prefix: '', delimiter: '', after: '', limit: 1000 };
 const headers = { metadata: {} };
 const whole = (...steps: number[]) => steps.flatMap((step) => filesOf(step)).sort();
 
-async function keysIn(store: ObjectStore, { areCommits = false } = {}) {
+async function keysIn(store: JobStore, { areCommits = false } = {}) {
   const { objects } = await store.list('runs', everything);
   return objects.map(({ key }) => key).filter((key) => key.includes('.copyset/') === areCommits);
 }
 
-async function start(rule: Partial<CheckpointRule> = {}, settings: Parameters<ObjectStore['changeBucket']>[1] = {}) {
+async function start(rule: Partial<CheckpointRule> = {}, settings: Parameters<JobStore['changeBucket']>[1] = {}) {
   const time = { wallMs: systemClock.wallMs(), monotonicMs: 0 };
   // The date advances with each reading, so that no two files have the same time.
   const clock = { ...systemClock, wallMs: () => time.wallMs++, monotonicMs: () => time.monotonicMs };
-  const { store, context, kv } = await startMemoryStorage({ volumes: 3, clock });
+  const { services, context, kv } = await startMemoryStorage({ volumes: 3, clock });
+  const store = jobStore(services);
   await store.createBucket('runs');
   await store.changeBucket('runs', settings);
   await putRule(store, rule);
@@ -86,7 +95,7 @@ describe.each([{}, { versioning: 'enabled' }] as const)('in a bucket with %o', (
     expect(uploads.map(({ key }) => key)).toEqual(['run/step-14/y']);
   });
 
-  test.each<[string, (store: ObjectStore) => Promise<unknown>]>([
+  test.each<[string, (store: JobStore) => Promise<unknown>]>([
     ['a successor loses its last file', (store) => store.delete('runs', 'run/step-2/meta.pt')],
     ['a successor loses its commit', (store) => store.delete('runs', commitKey('run/', 2))],
     ['it is tagged', (store) => store.changeObject('runs', 'run/step-1/meta.pt', { tags: { 'copyset-keep': '' } })],
@@ -127,7 +136,7 @@ test('a rollback that loses the race against the deletion leaves no commit', asy
     await deleting;
     return context.kv.commit(commit);
   });
-  await expect(commitStep(createObjectStore({ ...context, kv }), 1, { isRollback: true })).rejects.toThrow();
+  await expect(commitStep(localServices({ ...context, kv }).checkpoints, 1, { isRollback: true })).rejects.toThrow();
   expect(await store.latestCheckpoint('runs', 'run/')).toMatchObject({ checkpoint: { step: 3 }, warnings: [] });
 });
 
@@ -138,7 +147,7 @@ test('an upload that begins during the deletion stays', async () => {
   expect((await store.listUploads('runs', { ...everything, after: undefined })).uploads).toHaveLength(1);
 });
 
-test.each<[string, (store: ObjectStore) => Promise<unknown>]>([
+test.each<[string, (store: JobStore) => Promise<unknown>]>([
   ['a shard of a successor changes', (store) => putFiles(store, ['run/step-4/a'], 10, 1)],
   [
     'a successor is committed again as a lower step',
@@ -157,7 +166,7 @@ test.each<[string, (store: ObjectStore) => Promise<unknown>]>([
   expect(await keys()).toEqual(whole(2, 3, 4));
 });
 
-test.each<[string, (store: ObjectStore, step: number) => Promise<unknown>]>([
+test.each<[string, (store: JobStore, step: number) => Promise<unknown>]>([
   ['are not committed', (store, step) => putFiles(store, filesOf(step))],
   ['were cut short', (store, step) => saveSteps(store, [step], { bytes: 6, allowsSmaller: true })],
   ['lack a shard', (store, step) => putFiles(store, filesOf(step).slice(1), 20).then(() => commitStep(store, step))],
@@ -356,7 +365,8 @@ test('a slow confirmation does not delay the next pass', async () => {
 test.each([0, 2_000])('a checkpoint is kept while its successor cannot be read (%i repairs)', async (repairs) => {
   let wallMs = systemClock.wallMs();
   const memory = await startMemoryStorage({ volumes: 3, clock: { ...systemClock, wallMs: () => wallMs++ } });
-  const { store, context, registry } = memory;
+  const { context, registry } = memory;
+  const store = jobStore(memory.services);
   const requireReadable = readabilityCheck({ storage: { ...memory, layouts: memory.repair.layouts } });
   await store.createBucket('runs');
   await putRule(store, {});

@@ -1,11 +1,20 @@
-/** Saves, commits and prunes checkpoints in the bucket `runs`, for tests that call the object API. */
+/** Saves, commits and prunes checkpoints in the bucket `runs`, for tests that need no server. */
 
 import { createLog } from '../../../src/base/observe/log.ts';
 import type { CheckpointRule } from '../../../src/contracts/checkpoints/contract.ts';
 import { CheckpointPasses } from '../../../src/features/checkpoints/passes.ts';
+import type { Services } from '../../../src/server/services.ts';
+import type { Checkpoints } from '../../../src/store/object/checkpoint-contract.ts';
 import type { ObjectContext } from '../../../src/store/object/context.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { bodyOf } from '../../support/bodies.ts';
+
+/** A training job needs two services: it saves files, and commits them. */
+export type JobStore = ObjectStore & Checkpoints;
+
+export function jobStore({ store, checkpoints }: Pick<Services, 'store' | 'checkpoints'>): JobStore {
+  return { ...store, ...checkpoints };
+}
 
 /** The last file sorts between the shards, so a deletion in either order of the keys begins with a shard. */
 const fileNames = ['a', 'y', 'z', 'meta.pt'];
@@ -20,16 +29,16 @@ export async function putFiles(store: ObjectStore, keys: readonly string[], byte
 }
 
 export function commitStep(
-  store: ObjectStore,
+  checkpoints: Checkpoints,
   step: number,
   { run = 'run', isRollback = false, allowsSmaller = false } = {},
 ) {
-  return store.commitCheckpoint('runs', { path: `${run}/step-${step}/`, step, isRollback, allowsSmaller });
+  return checkpoints.commitCheckpoint('runs', { path: `${run}/step-${step}/`, step, isRollback, allowsSmaller });
 }
 
 /** Saves and commits each step. */
 export async function saveSteps(
-  store: ObjectStore,
+  store: JobStore,
   steps: readonly number[],
   { run = 'run', bytes = 10, allowsSmaller = false } = {},
 ) {

@@ -4,8 +4,7 @@ import { present } from '../../../src/base/assert.ts';
 import { judgeLinks } from '../../../src/features/sites/admin/link-problems.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { type ReplicatedBucket, readCompleteMs } from '../../../src/store/catalog/replicated.ts';
-import type { ObjectStore } from '../../../src/store/object/store.ts';
-import { tellRoles } from './roles-story.ts';
+import { type RolesStory, tellRoles } from './roles-story.ts';
 import { bucket } from './world.ts';
 
 const force = { force: true };
@@ -216,32 +215,33 @@ test('with readsLatest, a replica reads what the home has just acknowledged, or 
     await expect(sites.text('c', 'key')).rejects.toMatchObject(unreachable);
   }));
 
-test.each<[string, string, (store: ObjectStore) => Promise<unknown>]>([
-  ['latestCheckpoint', 'c', (store) => store.latestCheckpoint(bucket, 'run/')],
-  ['listCheckpoints', 'c', (store) => store.listCheckpoints(bucket, { prefix: '' })],
-  ['checkpointProgress', 'c', (store) => store.checkpointProgress(bucket, 'run/1')],
-  ['listLocks', 'a', (store) => store.listLocks(bucket, { prefix: '', after: '', limit: 1 })],
+test.each<[string, string, (sites: RolesStory, site: string) => Promise<unknown>]>([
+  ['latestCheckpoint', 'c', (sites, site) => sites.checkpointsAt(site).latestCheckpoint(bucket, 'run/')],
+  ['listCheckpoints', 'c', (sites, site) => sites.checkpointsAt(site).listCheckpoints(bucket, { prefix: '' })],
+  ['checkpointProgress', 'c', (sites, site) => sites.checkpointsAt(site).checkpointProgress(bucket, 'run/1')],
+  ['commitCheckpoint', 'a', (sites) => sites.checkpointsAt('a').commitCheckpoint(bucket, { path: 'run/1', step: 1 })],
+  ['listLocks', 'a', (sites, site) => sites.client(site).listLocks(bucket, { prefix: '', after: '', limit: 1 })],
 ])('with readsLatest, %s fails once site %s is cut off', (_, site, ask) =>
   tellRoles({ roles: { standby: 'b', readsLatest: true } }, async (sites) => {
     await sites.write('a', 'run/1');
-    await sites.client('a').commitCheckpoint(bucket, { path: 'run/1', step: 1 });
+    await sites.checkpointsAt('a').commitCheckpoint(bucket, { path: 'run/1', step: 1 });
     await sites.settled('a', 'b', 'c');
-    await ask(sites.client(site));
+    await ask(sites, site);
     sites.cutOff(site);
-    await expect(ask(sites.client(site))).rejects.toMatchObject(unreachable);
+    await expect(ask(sites, site)).rejects.toMatchObject(unreachable);
   }),
 );
 
 test.each(['change', 'commit'])('a replica with unseen writes names its own latest checkpoint, until a %s', (kind) =>
   tellRoles({ replicas: ['b'] }, async (sites) => {
-    const replica = sites.client('b');
+    const replica = sites.checkpointsAt('b');
     const forwarded = (...keys: string[]) => sites.replication('b').awaitForwarded({ bucket, site: 'a', keys });
     await sites.write('a', 'run/1');
-    await sites.client('a').commitCheckpoint(bucket, { path: 'run/1', step: 1 });
+    await sites.checkpointsAt('a').commitCheckpoint(bucket, { path: 'run/1', step: 1 });
     await sites.settled('a', 'b');
     sites.cutOff('b');
     for (const key of ['run/10', 'run/log']) await sites.write('a', key);
-    const { key } = await sites.client('a').commitCheckpoint(bucket, { path: 'run/10', step: 10 });
+    const { key } = await sites.checkpointsAt('a').commitCheckpoint(bucket, { path: 'run/10', step: 10 });
     await forwarded('run/10', 'run/log');
     expect(await replica.latestCheckpoint(bucket, 'run/')).toMatchObject({ checkpoint: { step: 1 } });
     expect(await replica.listCheckpoints(bucket, { prefix: '' })).toMatchObject({ checkpoints: [{ step: 1 }] });

@@ -1,9 +1,12 @@
 /** Lets a test tell a story in which any site may write or become the home. Its clients pass through the guard. */
+
 import { present } from '../../../src/base/assert.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
-import type { RoleChange } from '../../../src/features/sites/replication.ts';
+import type { Replication, RoleChange } from '../../../src/features/sites/replication.ts';
+import { type Services, servicesOf } from '../../../src/server/services.ts';
 import type { Commit } from '../../../src/store/kv/kv.ts';
 import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
+import type { Checkpoints } from '../../../src/store/object/checkpoint-contract.ts';
 import type { ObjectStore, WriteCondition } from '../../../src/store/object/store.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
 import { Story } from './story.ts';
@@ -12,9 +15,21 @@ import { bucket, type WorldOptions } from './world.ts';
 export class RolesStory extends Story {
   /** The names of the sites that cannot reach the arbiter. */
   readonly withoutArbiter = new Set<string>();
+  readonly #services = new WeakMap<Replication, Services>();
 
   client(site: string): ObjectStore {
     return this.replication(site).guard(this.store(site));
+  }
+
+  /** They are assembled as in a server, once for each start of the site. */
+  checkpointsAt(site: string): Checkpoints {
+    const { context } = present(this.site(site).running, `site ${site}`);
+    const storage = { context, clientKv: context.kv };
+    const forward = () => Promise.reject(new CopysetError('bug', 'checkpoints forward nothing'));
+    const replication = this.replication(site);
+    const services = this.#services.get(replication) ?? servicesOf({ storage, sites: { replication, forward } });
+    this.#services.set(replication, services);
+    return services.checkpoints;
   }
 
   async write(site: string, key: string, text = key, condition?: WriteCondition): Promise<void> {

@@ -341,11 +341,11 @@ test('a committed run is intact after its deletion is undone', () =>
       id: await store.createUpload(bucket, 'run/step-1/shard', { headers: { metadata: {} } }),
     };
     await store.completeUpload(upload, { parts: [await store.putPart(upload, 1, bodyOf(Buffer.alloc(9000, 1)))] });
-    await store.commitCheckpoint(bucket, { path: 'run/step-1/', step: 1 });
+    await sites.checkpointsAt('a').commitCheckpoint(bucket, { path: 'run/step-1/', step: 1 });
     await sites.settled('a', 'b');
     await remove(sites, 'a', ...sites.keys('a'));
     await undo(sites, 'b');
-    expect(await store.latestCheckpoint(bucket, 'run/')).toMatchObject({
+    expect(await sites.checkpointsAt('a').latestCheckpoint(bucket, 'run/')).toMatchObject({
       checkpoint: { step: 1 },
       warnings: [],
     });

@@ -62,16 +62,17 @@ const listCheckpoints = {
   additionalPermissions: (_, query) => (query.has('rule') ? [{ action: 's3:GetLifecycleConfiguration' }] : []),
   conditionValues: ({ query }) => ({ 's3:prefix': query.get('prefix') }),
   body: 'none',
-  async handle({ target: { bucket }, query, store, identity, requester, signal }) {
+  async handle({ target: { bucket }, query, checkpoints, identity, requester, signal }) {
     const [prefix = '', after, rule, view] = ['prefix', 'after', 'rule', 'view'].map((name) => query.get(name));
     // The position within a run may follow a folder of any length.
     for (const key of [prefix, after?.replace(/\d{1,12}$/, '')]) if (key) checkKey(key);
-    if (view === 'latest') return jsonReply(await store.latestCheckpoint(bucket, prefix, { requester, signal }));
-    if (view === 'one') return jsonReply(await store.checkpointProgress(bucket, prefix, { requester, signal }));
+    if (view === 'latest')
+      return jsonReply(await checkpoints().latestCheckpoint(bucket, prefix, { requester, signal }));
+    if (view === 'one') return jsonReply(await checkpoints().checkpointProgress(bucket, prefix, { requester, signal }));
     if (view !== undefined) throw s3Error('InvalidArgument', 'view must be latest or one');
     requirePublicPrefix(identity, prefix);
     const page = { prefix, after, rule: rule === undefined ? undefined : parseRule(rule) };
-    return jsonReply(await store.listCheckpoints(bucket, page, { requester, signal }));
+    return jsonReply(await checkpoints().listCheckpoints(bucket, page, { requester, signal }));
   },
 } as const satisfies Operation<BucketTarget>;
 
@@ -100,12 +101,12 @@ const commit = {
   ],
   conditionValues: ({ query }) => ({ 's3:prefix': parentFolder(query.get('prefix') ?? '') }),
   body: 'none',
-  async handle({ target: { bucket }, query, headers, store, requester, origin, signal }) {
+  async handle({ target: { bucket }, query, headers, checkpoints, requester, origin, signal }) {
     const encryption = newEncryption(headers);
     if (encryption?.kind === 'sse-c')
       throw s3Error('InvalidRequest', 'The store must read a commit, so SSE-C is not possible');
     const options = { requester, origin, signal, encryption, fence: readFence(headers) };
-    const result = await store.commitCheckpoint(bucket, parseCommit(query), options);
+    const result = await checkpoints().commitCheckpoint(bucket, parseCommit(query), options);
     return { ...jsonReply(result), changedKeys: [result.key] };
   },
 } as const satisfies Operation<BucketTarget>;
@@ -134,8 +135,8 @@ async function changeRules(call: Call<BucketTarget>, change: CheckpointRuleChang
   return rulesReply(call);
 }
 
-async function rulesReply({ target, store, signal }: Call<BucketTarget>): Promise<Reply> {
-  return jsonReply({ rules: await store.listCheckpointRules(target.bucket, { signal }) });
+async function rulesReply({ target, checkpoints, signal }: Call<BucketTarget>): Promise<Reply> {
+  return jsonReply({ rules: await checkpoints().listCheckpointRules(target.bucket, { signal }) });
 }
 
 const maxRuleCharacters = 8192;

@@ -1,5 +1,6 @@
 /**
- * Wraps the object store, so that requests to a replicated bucket wait for other sites where its roles demand that.
+ * Wraps the object store, the checkpoints and the lookup of keys, so that requests to a replicated bucket wait for
+ * other sites where its roles demand that.
  *
  * - A site that has just started first hears from the other sites, because it may have been replaced or restored.
  * - A write waits while the home moves.
@@ -14,7 +15,6 @@
  *   it has found.
  * - With `readsLatest`, a replica catches up before a read, and a home has the standby confirm after it.
  */
-
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -35,6 +35,7 @@ import {
   sourcesOf,
 } from '../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
+import type { Checkpoints } from '../../../store/object/checkpoint-contract.ts';
 import { bucketInfo } from '../../../store/object/info.ts';
 import type {
   BucketChange,
@@ -85,8 +86,6 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
   // A site that is in no group skips the guard, which saves a read of the bucket's record in each request.
   const read = <T>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
     parts.exchange.isAlone ? work() : guardRead(parts, target, work, { signal });
-  const search = <T extends Found>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
-    parts.exchange.isAlone ? work() : guardSearch(parts, target, work, { signal });
   const write = <T>(target: Omit<Write, 'decides'>, { signal, condition }: WriteOptions = {}, work: () => Promise<T>) =>
     guardWrite(parts, { ...target, decides: condition !== undefined }, work, { signal });
   const decide = <T>(bucket: string, { signal }: CallOptions = {}, work: () => Promise<T>) =>
@@ -117,14 +116,6 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
       read(below(bucket, query.prefix), options, () => store.listVersions(bucket, query, options)),
     listLocks: (bucket, query, options) =>
       read(below(bucket, query.prefix), options, () => store.listLocks(bucket, query, options)),
-    listCheckpoints: (bucket, query, options) =>
-      search(below(bucket, query.prefix), options, () => store.listCheckpoints(bucket, query, options)),
-    latestCheckpoint: (bucket, run, options) =>
-      search(below(bucket, run), options, () => store.latestCheckpoint(bucket, run, options)),
-    checkpointProgress: (bucket, path, options) =>
-      read(checkpointAt(bucket, path), options, () => store.checkpointProgress(bucket, path, options)),
-    commitCheckpoint: (bucket, request, options) =>
-      decide(bucket, options, () => store.commitCheckpoint(bucket, request, options)),
     copyPart: (from, to, options) =>
       read(source(from), options, () => onUpload(to, options, () => store.copyPart(from, to, options))),
     copy: (from, to, options) =>
@@ -154,8 +145,30 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     createBucket: pair.createBucket,
     deleteBucket: pair.deleteBucket,
     listBuckets: pair.listBuckets,
-    listCheckpointRules: store.listCheckpointRules,
     freeQuota: store.freeQuota,
+  };
+}
+
+/** A commit needs no `sendDataFirst`, because the standby fetches its few bytes when it reads the log. */
+export function guardCheckpoints(parts: GuardParts, checkpoints: Checkpoints): Wrapper<Checkpoints> {
+  const search = <T extends Found>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
+    parts.exchange.isAlone ? work() : guardSearch(parts, target, work, { signal });
+  return {
+    listCheckpoints: (bucket, query, options) =>
+      search(below(bucket, query.prefix), options, () => checkpoints.listCheckpoints(bucket, query, options)),
+    latestCheckpoint: (bucket, run, options) =>
+      search(below(bucket, run), options, () => checkpoints.latestCheckpoint(bucket, run, options)),
+    checkpointProgress: (bucket, path, options) => {
+      const work = () => checkpoints.checkpointProgress(bucket, path, options);
+      const call = { signal: options?.signal };
+      return parts.exchange.isAlone ? work() : guardRead(parts, checkpointAt(bucket, path), work, call);
+    },
+    commitCheckpoint: (bucket, request, options) => {
+      const work = () => checkpoints.commitCheckpoint(bucket, request, options);
+      return guardWrite(parts, { bucket, decides: true }, work, { signal: options?.signal });
+    },
+    // The rules are a setting of the bucket, and `headBucket` has been guarded at the start of the request.
+    listCheckpointRules: checkpoints.listCheckpointRules,
   };
 }
 

@@ -12,10 +12,8 @@ const hiddenPerKey = 4;
 /** An interrupted listing does not report what it has read, so it costs as much as a full page. */
 const requestsPerInterruption = 10;
 
-type Charging = Pick<LimitCalls, 'chargeRequests'>;
-
 /** Counts the keys of one request. The charge delays the team's next requests, and never this one. */
-function keyCounter({ chargeRequests }: Charging, member: Membership) {
+export function keyCounter({ chargeRequests }: LimitCalls, member: Membership) {
   let unchargedKeys = 0;
   return async <T>(work: Promise<T>, countKeys: (result: T) => number): Promise<T> => {
     const result = await work;
@@ -28,7 +26,7 @@ function keyCounter({ chargeRequests }: Charging, member: Membership) {
 }
 
 /** Returns the store for one request. */
-export function chargingKeys(store: ObjectStore, limitCalls: Charging, member: Membership): Wrapper<ObjectStore> {
+export function chargingKeys(store: ObjectStore, limitCalls: LimitCalls, member: Membership): Wrapper<ObjectStore> {
   const charge = keyCounter(limitCalls, member);
   const chargeInterruption = async (error: unknown) => {
     if (isCopysetError(error, 'request.aborted', 'timeout'))
@@ -47,19 +45,17 @@ export function chargingKeys(store: ObjectStore, limitCalls: Charging, member: M
         store.listVersions(...query).catch(chargeInterruption),
         (page) => page.versions.length + page.commonPrefixes.length,
       ),
-    listCheckpoints: (...query) => charge(store.listCheckpoints(...query), (page) => page.checkpoints.length),
     listUploads: (...query) =>
       charge(store.listUploads(...query), (page) => page.uploads.length + page.commonPrefixes.length),
     listParts: (...query) => charge(store.listParts(...query), (page) => page.parts.length),
     listLocks: (...query) => charge(store.listLocks(...query), (locks) => locks.length),
     listBuckets: (...query) => charge(store.listBuckets(...query), (buckets) => buckets.length),
-    // Each of these calls concerns one bucket, key or checkpoint, for which the request has already paid.
+    // Each of these calls concerns one bucket or key, for which the request has already paid.
     createBucket: store.createBucket,
     changeBucket: store.changeBucket,
     deleteBucket: store.deleteBucket,
     headBucket: store.headBucket,
     freeQuota: store.freeQuota,
-    listCheckpointRules: store.listCheckpointRules,
     put: store.put,
     get: store.get,
     head: store.head,
@@ -70,9 +66,6 @@ export function chargingKeys(store: ObjectStore, limitCalls: Charging, member: M
     copyPart: store.copyPart,
     completeUpload: store.completeUpload,
     abortUpload: store.abortUpload,
-    latestCheckpoint: store.latestCheckpoint,
-    checkpointProgress: store.checkpointProgress,
-    commitCheckpoint: store.commitCheckpoint,
     acquireLock: store.acquireLock,
     renewLock: store.renewLock,
     releaseLock: store.releaseLock,

@@ -63,7 +63,7 @@ async function overwrite({ sites, run }: Scene, { files }: Checkpoint): Promise<
 
 async function keep({ sites }: Scene, { path }: Checkpoint): Promise<void> {
   const store = sites.client(sites.writer);
-  const { firstKey } = await store.checkpointProgress(bucket, path);
+  const { firstKey } = await sites.checkpointsAt(sites.writer).checkpointProgress(bucket, path);
   if (firstKey !== undefined)
     await store.changeObject(bucket, firstKey, { tags: { 'copyset-keep': 'true' } }).catch(unlessGone);
 }

@@ -140,7 +140,7 @@ export class Training extends RolesStory {
 
   async #send(request: CommitRequest): Promise<boolean> {
     try {
-      await this.client(this.writer).commitCheckpoint(bucket, request);
+      await this.checkpointsAt(this.writer).commitCheckpoint(bucket, request);
       this.trace(`committed ${JSON.stringify(request)}`);
       return true;
     } catch (error) {
@@ -155,7 +155,7 @@ export class Training extends RolesStory {
   /** Returns the answer that `latest` must give in the home, and throws if it gives another. */
   async checkLatest(run: string): Promise<Answer> {
     const expected = latestOf(this.files(), run, this.checkpoints(run));
-    const latest = await this.client(this.writer).latestCheckpoint(bucket, run);
+    const latest = await this.checkpointsAt(this.writer).latestCheckpoint(bucket, run);
     const isRight =
       expected.outcome === 'found' && latest.outcome === 'found'
         ? latest.checkpoint.url === `s3://${bucket}/${expected.checkpoint.path}` &&
@@ -169,7 +169,7 @@ export class Training extends RolesStory {
   /** A replica may name what the table gives for its own files, but must never let a job start from scratch. */
   async checkLatestInReplica(site: string, run: string): Promise<void> {
     const before = this.files(site);
-    const latest = await this.client(site)
+    const latest = await this.checkpointsAt(site)
       .latestCheckpoint(bucket, run)
       .catch((error: unknown) => {
         if (!isCopysetError(error, 'site.not_home', 'site.unreachable', 'busy')) throw error;

@@ -33,8 +33,6 @@ export function sendDataFirst(
       announce(to, await write(to, options, (all) => store.copyPart(from, to, all))),
     completeUpload: (upload, completion, options = {}) =>
       write(upload, options, (all) => store.completeUpload(upload, completion, all)),
-    // The standby fetches the few bytes of a commit when it reads the log.
-    commitCheckpoint: store.commitCheckpoint,
     // These writes store no blocks.
     createBucket: store.createBucket,
     changeBucket: store.changeBucket,
@@ -57,9 +55,5 @@ export function sendDataFirst(
     listParts: store.listParts,
     listUploads: store.listUploads,
     listLocks: store.listLocks,
-    listCheckpointRules: store.listCheckpointRules,
-    listCheckpoints: store.listCheckpoints,
-    latestCheckpoint: store.latestCheckpoint,
-    checkpointProgress: store.checkpointProgress,
   };
 }
