@@ -208,6 +208,10 @@ export const modules: Readonly<Record<string, Module>> = {
       'It has a cache in memory, and cache tiers in Redis and Memcached.',
     ],
   },
+  'store/disk-cache': {
+    imports: ['store/disk', 'store/volume', 'store/replica'],
+    purpose: ['Keeps verified blocks on one disk, within a budget.', 'An edge uses it instead of volumes.'],
+  },
   'store/access': {
     imports: ['store/kv', 'store/catalog'],
     purpose: ['Access keys and policies.', 'The module decides whether a request is allowed.'],
@@ -350,6 +354,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/rpc',
       'store/volume',
       'store/admin',
+      'api/s3',
     ],
     purpose: [
       'Connects sites to a group, and replicates buckets between them.',
@@ -364,9 +369,11 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/catalog',
       'store/volume',
       'store/replica',
+      'store/disk-cache',
       'store/access',
       'store/object',
       'store/admin',
+      'api/s3',
       'features/sites',
     ],
     purpose: [

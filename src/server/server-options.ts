@@ -1,12 +1,11 @@
 /** Turns the values of a server's options into `ServerOptions`. */
-
 import { resolve } from 'node:path';
 import type { ServerValues } from '../base/config/server-values.ts';
 import { type InheritedValues, inheritedNames, scopes } from '../base/config/site-settings.ts';
 import { CopysetError } from '../base/errors.ts';
 import { readBackupKey, rootKeyOf } from '../contracts/options/secret-files.ts';
+import { checkBucketName, refuseReservedName } from '../contracts/s3/names.ts';
 import { absoluteLocation } from '../contracts/storage/volume-location.ts';
-import { checkBucketName, refuseReservedName } from '../store/object/names.ts';
 import { checkAllowedDirectories } from './allowed-directories.ts';
 import { checkKeySettings } from './connect-keys.ts';
 import { managedOptions } from './managed-options.ts';

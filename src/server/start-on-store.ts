@@ -14,10 +14,10 @@ import { present } from '../base/assert.ts';
 import { systemClock } from '../base/clock.ts';
 import type { AuditEntry, AuditRoom } from '../base/observe/audit.ts';
 import { systemRandom } from '../base/random.ts';
+import { type EdgeSecret, readerKeyOf, readerOf } from '../features/edge/reader-key.ts';
 import { type ServedView, servedAgeMs } from '../features/edge/served-view.ts';
 import type { MirrorClient, MirrorSettings } from '../features/hub/mirror/contract.ts';
 import { type AccessKey, type Credentials, storeCredentials } from '../store/access/credentials.ts';
-import { type EdgeSecret, readerKeyOf, readerOf } from '../store/access/edge-keys.ts';
 import type { Services } from './services.ts';
 import { deserializeError, type SerializedError, serializeError } from './threads/messages.ts';
 

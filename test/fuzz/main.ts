@@ -16,7 +16,7 @@ const instrumented = [
   'features/sites/blocks/differences/',
   'features/sites/link/',
   'contracts/hub/',
-  'store/object/tensors/',
+  'contracts/checkpoints/safetensors/',
   'base/xml',
   'base/json',
   'base/encoded',

@@ -7,7 +7,6 @@ import { CopysetError } from '../../src/base/errors.ts';
 import { BlockMemory } from '../../src/base/memory/block-memory.ts';
 import { silentLog as log } from '../../src/base/observe/log.ts';
 import { nameBlock } from '../../src/contracts/storage/block-name.ts';
-import { BlockCache, spaceFor } from '../../src/features/edge/block-cache.ts';
 import { Fleet } from '../../src/features/edge/fleet/fleet.ts';
 import { memberHandlers } from '../../src/features/edge/fleet/handlers.ts';
 import type { LoadRequest } from '../../src/features/edge/fleet/messages.ts';
@@ -15,7 +14,7 @@ import { SharedCache } from '../../src/features/edge/fleet/shared-cache.ts';
 import { RunningFetches } from '../../src/features/edge/running-fetches.ts';
 import { Upstream } from '../../src/features/edge/upstream.ts';
 import { MemoryDisk } from '../../src/store/disk/memory/memory-disk.ts';
-import { VerifiedPlaces } from '../../src/store/replica/cached-copies.ts';
+import { BlockCache, spaceFor } from '../../src/store/disk-cache/block-cache.ts';
 import { handlerOf, type RpcConnection } from '../../src/store/rpc/rpc.ts';
 import { SimTime } from './sim-clock.ts';
 
@@ -85,8 +84,7 @@ export class MemoryFleet {
     const { clock } = this;
     const disk = new MemoryDisk();
     const memory = new BlockMemory({ budgetBytes: 0 });
-    const verified = new VerifiedPlaces({ clock, lifetimeMs: 0 });
-    const cache = await BlockCache.open({ disk, clock, memory, verified, log, budgetBytes });
+    const cache = await BlockCache.open({ disk, clock, memory, verifiedForMs: 0, log, budgetBytes });
     const fleet = new Fleet({ name, clock, log, connect: ({ address }) => this.#connect(name, address) });
     const upstream = new Upstream({ token: { id: '', name: 'gpu', secret: '', addresses: [] }, clock, log });
     const fromSite = new RunningFetches((block) => this.#send(block, cache));

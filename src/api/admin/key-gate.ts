@@ -15,7 +15,7 @@ import type { AccessKeyService } from '../../contracts/admin/contract.ts';
 import { operations } from '../../contracts/admin/operations.ts';
 import { StepBudget } from '../../contracts/policy/step-budget.ts';
 import type { Credentials } from '../../store/access/credentials.ts';
-import { teamOf } from '../../store/access/teams.ts';
+import { teamOf } from '../../store/access/credentials.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
 import { HeaderFields, type RequestHead } from '../s3/request.ts';
 import { contextOf } from '../s3/sender-context.ts';

@@ -7,6 +7,7 @@ import type { Finding, JobKind, JobProgress } from '../../base/jobs/job-progress
 import type { AdminCall } from '../../contracts/admin/caller.ts';
 import { causesOf } from '../../contracts/admin/causes.ts';
 import type { ObjectPath, StoreStatus } from '../../contracts/admin/contract.ts';
+import { withoutJobDetails } from '../../contracts/admin/failing-jobs.ts';
 import { messagesOf } from '../../contracts/admin/issues.ts';
 import type { LostObject } from '../../contracts/admin/object-data.ts';
 import type { OperationName } from '../../contracts/admin/operations.ts';
@@ -21,7 +22,6 @@ import {
 } from '../../contracts/policy/action.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { decide } from '../../store/access/decide.ts';
-import { withoutJobDetails } from '../../store/admin/status/failing-jobs.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
 
 export type Viewer = { readonly identity: Identity; readonly context: RequestContext; readonly accessOf: AccessOf };

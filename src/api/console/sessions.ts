@@ -18,8 +18,8 @@ import { assignRequestTo } from '../../base/teams/current-team.ts';
 import { StepBudget } from '../../contracts/policy/step-budget.ts';
 import { type HeaderPair, signHeaders } from '../../contracts/s3/sigv4/sign.ts';
 import type { Identity } from '../../store/access/credentials.ts';
+import { teamOf } from '../../store/access/credentials.ts';
 import type { Token } from '../../store/access/ended-tokens.ts';
-import { teamOf } from '../../store/access/teams.ts';
 import {
   type Grant,
   issueTemporaryCredentials,

@@ -3,11 +3,11 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { ShareLink, ShareRequest } from '../../contracts/admin/console-contract.ts';
+import { checkBucketName, checkKey } from '../../contracts/s3/names.ts';
 import { uriEncode } from '../../contracts/s3/sigv4/canonical.ts';
 import { presignTarget } from '../../contracts/s3/sigv4/sign.ts';
-import { teamOf } from '../../store/access/teams.ts';
+import { teamOf } from '../../store/access/credentials.ts';
 import { issueTemporaryCredentials } from '../../store/access/temporary-credentials.ts';
-import { checkBucketName, checkKey } from '../../store/object/names.ts';
 import type { Authorizer } from '../s3/authorizer.ts';
 import { maxExpiresSeconds } from '../s3/signature/presigned.ts';
 import { attachment } from './browser-transport.ts';

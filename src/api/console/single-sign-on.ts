@@ -11,7 +11,7 @@ import type { ServerResponse } from 'node:http';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { consolePaths, type SignOnError } from '../../contracts/admin/console-contract.ts';
-import { teamOf } from '../../store/access/teams.ts';
+import { teamOf } from '../../store/access/credentials.ts';
 import { maxRolesInSession } from '../../store/access/temporary-credentials.ts';
 import { describeClaims, holderOf, isTrusted, type JwtClaims } from '../openid/jwt-claims.ts';
 import { type Attempt, SignOn } from '../openid/sign-on.ts';

@@ -7,7 +7,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { memoize } from '../../base/collections/memoize.ts';
 import { isHeaderName } from '../../base/net/header-syntax.ts';
-import { checkBucketName } from '../../store/object/names.ts';
+import { checkBucketName } from '../../contracts/s3/names.ts';
 import { s3Error } from './errors.ts';
 import { isHubRequest, parseHubTarget } from './hub-api.ts';
 import { defaultS3Limits } from './limits.ts';

@@ -13,9 +13,9 @@ import { storeCredentials } from '../../store/access/credentials.ts';
 import { changeBucket } from '../../store/catalog/buckets.ts';
 import type { BucketSites } from '../../store/catalog/records/bucket-sites.ts';
 import { allParts } from '../../store/catalog/records/part.ts';
-import type { Forward } from '../../store/object/forwarded-request.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import { bucketRules } from './bucket-rules.ts';
+import type { Forward } from './forwarded-request.ts';
 import type { RequestRecord } from './http/request-record.ts';
 import { forwardedS3, startS3 } from './server.ts';
 

@@ -16,7 +16,6 @@ import type { ByteSource, PooledBuffer } from '../../base/streams/byte-source.ts
 import { copiesOf } from '../../base/streams/byte-stages.ts';
 import { currentTeam } from '../../base/teams/current-team.ts';
 import { KiB } from '../../base/units.ts';
-import type { ForwardedRequest, Forwarder, ForwardOptions } from '../../store/object/forwarded-request.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';
 import type { Policies } from './bucket-policies.ts';
 import { s3Error } from './errors.ts';
@@ -24,6 +23,7 @@ import { writeConditions } from './fields/conditions.ts';
 import { parseUploadId } from './fields/values.ts';
 import { hasFormBody } from './form/form.ts';
 import { maxFieldBytes } from './form/form-reader.ts';
+import type { ForwardedRequest, Forwarder, ForwardOptions } from './forwarded-request.ts';
 import type { AnyOperation, Reply } from './operation.ts';
 import type { HeaderFields, RequestHead } from './request.ts';
 

@@ -2,14 +2,13 @@
  * Reads and writes the XML of a lifecycle configuration (API_PutBucketLifecycleConfiguration). Rules delete data, so a
  * document with an unknown or ambiguous element is refused.
  */
-
 import { type Computation, computeAtOnce, mapping } from '../../base/async/computation.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
 import { sha256 } from '../../base/hash/hash.ts';
 import { parseIsoTime } from '../../base/text/iso-time.ts';
 import { dayMs } from '../../base/units.ts';
 import type { XmlFields } from '../../contracts/s3/write-xml.ts';
-import type { LifecycleRule } from '../../store/object/lifecycle-info.ts';
+import type { LifecycleRule } from '../../store/object/store.ts';
 import { s3Error } from './errors.ts';
 import { isoTime } from './fields/values.ts';
 import { parsingXml, type XmlElement } from './xml.ts';

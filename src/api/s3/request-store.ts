@@ -1,15 +1,14 @@
 /** Assembles the wrappers of the object store and the checkpoints that depend on the sender of a request. */
-
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Membership } from '../../base/teams/team.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
 import type { BucketIds } from '../../contracts/storage/ids.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import type { Checkpoints } from '../../store/object/checkpoint-contract.ts';
-import { chargingKeys, keyCounter } from '../../store/object/limits/charge-keys.ts';
 import type { ObjectStore, WriteOptions } from '../../store/object/store.ts';
 import { auditingAccess, type BeginAccessChange } from './access-changes.ts';
 import { type AclLimits, unlimited } from './authorizer.ts';
+import { chargingKeys, keyCounter } from './charge-keys.ts';
 import { hasEdgesKey, withoutDecryption } from './edge-requests.ts';
 import type { RequestHead } from './request.ts';
 import { inSameBuckets, withBucketIds } from './same-buckets.ts';

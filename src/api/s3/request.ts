@@ -6,10 +6,10 @@
 
 import { fromUtf8 } from '../../base/bytes.ts';
 import { isHeaderName, isHeaderText } from '../../base/net/header-syntax.ts';
+import { checkBucketName, checkKey, maxKeyBytes } from '../../contracts/s3/names.ts';
 import { percentDecode, queryPairs, splitTarget } from '../../contracts/s3/sigv4/canonical.ts';
-import type { ForwardingEdge } from '../../store/object/forwarded-request.ts';
-import { checkBucketName, checkKey, maxKeyBytes } from '../../store/object/names.ts';
 import { s3Error } from './errors.ts';
+import type { ForwardingEdge } from './forwarded-request.ts';
 
 export type RequestHead = {
   readonly method: string;

@@ -3,9 +3,9 @@
  * through messages. No call may depend on `this`, because wrappers pass the calls on as plain functions.
  */
 import type { Checkpoints } from '../../store/object/checkpoint-contract.ts';
-import type { Forwarder } from '../../store/object/forwarded-request.ts';
 import type { LimitCalls } from '../../store/object/limits/contract.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
+import type { Forwarder } from './forwarded-request.ts';
 
 export type S3Services = {
   readonly store: ObjectStore;

@@ -7,6 +7,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { cmd, sh } from '../../base/shell.ts';
 import { nameForRestore } from '../../contracts/admin/backup-service.ts';
+import { checkBucketName, refuseReservedName } from '../../contracts/s3/names.ts';
 import { codeOfClass } from '../../contracts/storage/erasure-code.ts';
 import { type BucketId, newId } from '../../contracts/storage/ids.ts';
 import { addBucket, changeBucket, findBucket, listBuckets } from '../../store/catalog/buckets.ts';
@@ -25,7 +26,6 @@ import { readRecord, type Stored } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { codedPlacement } from '../../store/object/buckets.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import { checkBucketName, refuseReservedName } from '../../store/object/names.ts';
 import { classWithCode } from '../../store/replica/coded-classes.ts';
 
 /** `saved` is the bucket in the snapshot, and `name` is its name in the store. */

@@ -9,13 +9,12 @@
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { give } from '../../base/memory/block-memory.ts';
-import { maxSliceBytes } from '../../store/object/content/block-sizes.ts';
 import { ContentReader } from '../../store/object/content-reader.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import { costOfSlice } from '../../store/object/send/lend-pieces.ts';
 import type { ObjectBody, ObjectPath, ObjectReader } from '../../store/object/store.ts';
 import type { BlockStore } from '../../store/replica/block-store.ts';
 import type { Piece, PieceOptions } from '../../store/replica/piece.ts';
+import { costOfSlice, maxSliceBytes } from '../../store/replica/piece.ts';
 import { blocksPerPage, type DataBlock, type Fetcher, type Located, thrashing } from './fetcher.ts';
 import { ReadAhead } from './read-ahead.ts';
 

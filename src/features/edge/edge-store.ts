@@ -5,13 +5,14 @@
  * answers with a read plan, the download takes the same steps.
  */
 
+import type { Forward, Forwarder } from '../../api/s3/forwarded-request.ts';
 import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
+import { shareOfCopies } from '../../store/disk-cache/eviction-order.ts';
 import type { Checkpoints } from '../../store/object/checkpoint-contract.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { readableOf, storedBytes, storedRange, withCipher } from '../../store/object/encryption/read-plain.ts';
-import type { Forward, Forwarder } from '../../store/object/forwarded-request.ts';
 import { infoOf, resolveReadRange } from '../../store/object/info.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
 import { findObject, foundInfo } from '../../store/object/objects.ts';
@@ -19,7 +20,6 @@ import type { ReadPlan } from '../../store/object/read-plan.ts';
 import { bodyFromPieces } from '../../store/object/send/read-pieces.ts';
 import type { GetOptions, ObjectPath, ObjectReader, ObjectStore } from '../../store/object/store.ts';
 import { Download, type Read } from './download.ts';
-import { shareOfCopies } from './eviction-order.ts';
 import type { DataBlock, Fetcher } from './fetcher.ts';
 import { maxAheadBytes, maxAheadInFleetBytes } from './read-ahead.ts';
 

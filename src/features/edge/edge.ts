@@ -1,5 +1,6 @@
 /** Connects the parts of an edge. docs/design/edges.md explains the design. */
 
+import type { Forward } from '../../api/s3/forwarded-request.ts';
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, settlesWithin } from '../../base/clock.ts';
@@ -8,17 +9,15 @@ import { Jobs } from '../../base/jobs/jobs.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
 import { counted } from '../../base/text/counted.ts';
 import type { EdgeService, StatusAtEdge } from '../../contracts/admin/edge-service.ts';
+import { jobIssues } from '../../contracts/admin/failing-jobs.ts';
 import { type Issue, issue, messagesOf } from '../../contracts/admin/issues.ts';
-import { jobIssues } from '../../store/admin/status/failing-jobs.ts';
 import type { Disk } from '../../store/disk/disk.ts';
+import { BlockCache } from '../../store/disk-cache/block-cache.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import type { Forward } from '../../store/object/forwarded-request.ts';
-import { VerifiedPlaces } from '../../store/replica/cached-copies.ts';
 import { Downloader } from '../sites/blocks/download.ts';
 import { WindowMemory } from '../sites/blocks/window.ts';
 import { forwardToHomes } from '../sites/requests/forward.ts';
 import { EdgeBases } from './bases.ts';
-import { BlockCache } from './block-cache.ts';
 import { edgeServices } from './edge-store.ts';
 import { Fetcher } from './fetcher.ts';
 import { memberHandlers } from './fleet/handlers.ts';
@@ -70,8 +69,14 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   const { context, clock, log, runner, token, budgetBytes } = options;
   const { kv, blockMemory: memory } = context;
   if (options.member === undefined) await refuseFormerMember(options);
-  const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
-  const cache = await BlockCache.open({ disk: options.blocksDisk, clock, budgetBytes, memory, verified, log });
+  const cache = await BlockCache.open({
+    disk: options.blocksDisk,
+    clock,
+    budgetBytes,
+    memory,
+    verifiedForMs: options.verifiedForMs,
+    log,
+  });
   stack.defer(() => cache.close());
   const upstream = stack.adopt(new Upstream({ ...options, blockMemory: memory }), (each) => each.close());
   const membership = options.member && (await Membership.open({ ...options, ...options.member, cache, memory }));

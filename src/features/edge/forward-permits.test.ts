@@ -1,8 +1,8 @@
 import { Readable } from 'node:stream';
 import { expect, test } from 'vitest';
 import { SimTime } from '../../../test/support/sim-clock.ts';
+import type { Forward, ForwardedRequest, ForwardOptions } from '../../api/s3/forwarded-request.ts';
 import { toCopysetError } from '../../base/errors.ts';
-import type { Forward, ForwardedRequest, ForwardOptions } from '../../store/object/forwarded-request.ts';
 import { forwardWithPermits } from './forward-permits.ts';
 
 type Sent = ForwardOptions & { readonly method?: string };

@@ -9,13 +9,14 @@
  * 2. From then until the head of its reply, a read has one of the permits of its team.
  * 3. If the team has none left, the site defers the read. It waits here, without a connection, and is sent again.
  */
+
+import { type Forward, isRepeatable } from '../../api/s3/forwarded-request.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Permit } from '../../base/async/semaphore.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { shareOf, teamsAmong } from '../../base/teams/fair-shares.ts';
 import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
-import { type Forward, isRepeatable } from '../../store/object/forwarded-request.ts';
 
 /** A node accepts 64 connections for each member, which needs 13 for other calls. */
 export const forwardPermits = { ofSingleEdge: 64, ofMember: 16 } as const;

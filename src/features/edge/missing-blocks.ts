@@ -1,6 +1,6 @@
 /** Keeps count of what a pin still lacks, so that a report costs the same however many blocks are pinned. */
 import type { BlockName } from '../../contracts/storage/block-name.ts';
-import type { BlockCache } from './block-cache.ts';
+import type { BlockCache } from '../../store/disk-cache/block-cache.ts';
 
 type Sizes = ReadonlyMap<BlockName, { readonly bytes?: number | undefined }>;
 

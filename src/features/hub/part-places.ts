@@ -3,10 +3,10 @@
  * store can cut the parts of a safetensors file at its tensors while they arrive. See docs/design/models.md.
  */
 import { Steps } from '../../base/async/steps.ts';
+import { HeaderWatcher } from '../../contracts/checkpoints/safetensors/header-watcher.ts';
+import { maxHeaderBytes } from '../../contracts/checkpoints/safetensors/safetensors.ts';
 import { defaultObjectLimits } from '../../store/object/context.ts';
 import type { PartPlace, UploadPath } from '../../store/object/store.ts';
-import { HeaderWatcher } from '../../store/object/tensors/header-watcher.ts';
-import { maxHeaderBytes } from '../../store/object/tensors/safetensors.ts';
 import { type HubBucket, readBytes } from './hub-bucket.ts';
 
 /** Returns undefined if a file of this size is not cut. */

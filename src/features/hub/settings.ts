@@ -1,6 +1,6 @@
 import { CopysetError } from '../../base/errors.ts';
 import { readSecretText } from '../../contracts/options/secret-files.ts';
-import { checkBucketName } from '../../store/object/names.ts';
+import { checkBucketName } from '../../contracts/s3/names.ts';
 
 export type HubSettings = {
   /** Whether the Hub API is served, and for which buckets. By default it is on for all. */

@@ -4,6 +4,7 @@
  * the buckets. The simulations call the second or the third with parts of their own.
  */
 
+import type { Forward } from '../../api/s3/forwarded-request.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { type Address, managedCatalog } from '../../base/config/value.ts';
@@ -19,7 +20,6 @@ import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplicated, isWriter } from '../../store/catalog/replicated.ts';
 import { findDoubtful } from '../../store/maintenance/check-contents.ts';
 import type { LossSearch } from '../../store/maintenance/loss-search.ts';
-import type { Forward } from '../../store/object/forwarded-request.ts';
 import type { BlockThreads } from '../../store/rpc/blocks/block-threads.ts';
 import { Arbiter } from '../../store/startup/catalog/arbiter.ts';
 import { describeChange } from './admin/audited-calls.ts';

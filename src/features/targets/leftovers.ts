@@ -7,10 +7,9 @@
  *
  * Only an operator deletes a leftover, because it may be the last copy of a lost write, or another program's object.
  */
-
 import { cmd } from '../../base/shell.ts';
+import { maxKeyBytes } from '../../contracts/s3/names.ts';
 import type { TargetRecord } from '../../store/catalog/records/attachment.ts';
-import { maxKeyBytes } from '../../store/object/names.ts';
 import type { Backlog } from './backlog.ts';
 import type { TargetDependencies } from './dependencies.ts';
 import type { Destination } from './destination.ts';

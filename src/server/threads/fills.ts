@@ -14,9 +14,15 @@ import type { Clock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
 import { currentParty, runForTeam } from '../../base/teams/current-team.ts';
-import type { BlockSpace } from '../../store/object/fill/block-space.ts';
 import { BodyFiller } from '../../store/object/fill/body-filler.ts';
-import type { Filled, Filler, FillListener, FillRule, RemoteBody } from '../../store/object/fill/contract.ts';
+import type {
+  BlockSpace,
+  Filled,
+  Filler,
+  FillListener,
+  FillRule,
+  RemoteBody,
+} from '../../store/object/fill/contract.ts';
 import type { Body } from '../../store/object/store.ts';
 import { deserializeError, type FillOrder, type FillReport, type Sender, serializeError } from './messages.ts';
 

@@ -12,10 +12,8 @@
  */
 import { afterTurn } from '../../base/clock.ts';
 import { CopysetError, type ErrorCode, type ErrorDetails, toCopysetError } from '../../base/errors.ts';
-import type { Announcement } from '../../store/object/announcement.ts';
-import type { BlockSpace } from '../../store/object/fill/block-space.ts';
-import type { Filled, FillRule } from '../../store/object/fill/contract.ts';
-import type { HashClaim, ObjectInfo, ObjectReader } from '../../store/object/store.ts';
+import type { BlockSpace, Filled, FillRule } from '../../store/object/fill/contract.ts';
+import type { Announcement, HashClaim, ObjectInfo, ObjectReader } from '../../store/object/store.ts';
 import type { Description, Outcome, PieceOptions } from '../../store/replica/piece.ts';
 import type { Services } from '../services.ts';
 

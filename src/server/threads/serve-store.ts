@@ -3,6 +3,7 @@
  * one client, and frees its resources when the client is gone.
  */
 
+import type { ForwardedReply } from '../../api/s3/forwarded-request.ts';
 import { throwIfAborted } from '../../base/async/abort.ts';
 import { CallTable } from '../../base/async/call-table.ts';
 import { InFlight } from '../../base/async/promises.ts';
@@ -10,9 +11,7 @@ import type { CopysetError } from '../../base/errors.ts';
 import type { PooledBuffer } from '../../base/streams/byte-source.ts';
 import { runForTeam } from '../../base/teams/current-team.ts';
 import { threadTime } from '../../base/teams/thread-time.ts';
-import type { Announced } from '../../store/object/announcement.ts';
-import type { ForwardedReply } from '../../store/object/forwarded-request.ts';
-import type { HashChecking, ObjectReader, ReadCondition } from '../../store/object/store.ts';
+import type { Announced, HashChecking, ObjectReader, ReadCondition } from '../../store/object/store.ts';
 import type { Services } from '../services.ts';
 import { RemoteFiller } from './fills.ts';
 import { BufferReceiver, BufferSender, newWindows } from './forwarded-bodies.ts';

@@ -4,17 +4,16 @@
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks';
+import type { ForwardedReply, ForwardOptions } from '../../api/s3/forwarded-request.ts';
 import { abortedError, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { CallTable } from '../../base/async/call-table.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import { type PooledBuffer, unpooled } from '../../base/streams/byte-source.ts';
 import { currentParty, runForTeam } from '../../base/teams/current-team.ts';
-import type { Announced } from '../../store/object/announcement.ts';
 import { checkHash } from '../../store/object/content/declared-hash.ts';
-import type { ForwardedReply, ForwardOptions } from '../../store/object/forwarded-request.ts';
 import { bodyFromPieces } from '../../store/object/send/read-pieces.ts';
-import type { Body, CopySource, ObjectBody, ObjectReader, ReadCondition } from '../../store/object/store.ts';
+import type { Announced, Body, CopySource, ObjectBody, ObjectReader, ReadCondition } from '../../store/object/store.ts';
 import { ServedFiller } from './fills.ts';
 import { BufferReceiver, BufferSender, newWindows } from './forwarded-bodies.ts';
 import { PieceBorrower } from './lent-pieces.ts';

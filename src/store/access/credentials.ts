@@ -1,4 +1,4 @@
-/** The identity of a request's sender, and the access keys that prove that identity. */
+/** The identity and the team of a request's sender, and the access keys that prove that identity. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { fromUtf8, hex, utf8 } from '../../base/bytes.ts';
@@ -6,7 +6,9 @@ import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
+import type { Requester } from '../../base/teams/fair-shares.ts';
 import type { TeamLimits } from '../../base/teams/team.ts';
+import { anonymousTeam, type Membership } from '../../base/teams/team.ts';
 import { type Policy, parseKeyPolicy } from '../../contracts/policy/policy.ts';
 import { findKeyChain } from '../catalog/access-keys.ts';
 import { type AccessKeyRecord, isRoleId, roleId, roleName, type TrustRecord } from '../catalog/records/access-key.ts';
@@ -280,4 +282,31 @@ export class ServerAccount {
     this.#onSwitch = act;
     act(this.current);
   }
+}
+
+/** Returns undefined for any other access key than that of an edge. */
+export function edgeOfKey(accessKeyId: string): string | undefined {
+  return /^EDGE([0-9A-F]{16})$/.exec(accessKeyId)?.[1]?.toLowerCase();
+}
+
+/**
+ * A key belongs to the team of its topmost parent. A session counts for its key, or for its first role by name. Nothing
+ * that a tenant can create or choose leads to another team.
+ */
+export function teamOf(identity: Identity): Membership {
+  if (identity.kind === 'anonymous') return { team: anonymousTeam };
+  if (identity.kind === 'root') return { team: 'root' };
+  const { name, limits } =
+    identity.kind === 'user'
+      ? (identity.users.at(-1) ?? identity.users[0])
+      : identity.roles.reduce((first, role) => (role.name < first.name ? role : first));
+  // The user of an edge's key is called `edge-NAME`, which a tenant's key could be called too.
+  if (identity.kind === 'user' && edgeOfKey(identity.users[0].accessKeyId) !== undefined)
+    return { team: name.replace('edge-', 'edge:') };
+  return { team: `${identity.kind}:${name}`, limits };
+}
+
+export function requesterOf(identity: Identity, address: string): Requester {
+  const { team, limits } = teamOf(identity);
+  return { key: identity.kind === 'anonymous' ? '' : identity.accessKeyId, address, team, limits };
 }

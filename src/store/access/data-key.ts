@@ -16,9 +16,11 @@ import { refuseUnexpandedSecret } from '../../base/config/unexpanded.ts';
 import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
+import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
 import { isPlaceholder } from '../../contracts/s3/access-key-syntax.ts';
-import { changeAccessKey, listAccessKeys } from '../catalog/access-keys.ts';
+import { changeAccessKey, isRefused, listAccessKeys } from '../catalog/access-keys.ts';
 import type { RecordCodec } from '../catalog/codec/record.ts';
+import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
 import { accessKeyCodec, accessKeyRange } from '../catalog/records/access-key.ts';
 import { allAttachments, allEdges, attachmentCodec, edgeCodec } from '../catalog/records/attachment.ts';
 import { type DataKeyRecord, dataKeyCodec, dataKeyKey, type Replacement } from '../catalog/records/data-key.ts';
@@ -285,4 +287,16 @@ async function reencryptSecrets({ kv, random, from, to }: KeyChange, options: Ca
     const encryptedSecrets = move(group.encryptedSecrets, groupSecretsLabel);
     return encryptedSecrets && { ...group, encryptedSecrets };
   });
+}
+
+/**
+ * Returns the enabled keys and roles that may be full administrators, who can obtain the root key with an invitation or
+ * a backup. Conditions and denials are ignored, because they may not apply to some request.
+ */
+export function adminKeysOf(keys: readonly AccessKeyRecord[]): AccessKeyRecord[] {
+  const mayInvite = ({ policy }: AccessKeyRecord) =>
+    parseKeyPolicy(policy, { isStored: true }).statements.some(
+      ({ effect, actions }) => effect === 'Allow' && actions.has('admin:inviteSite'),
+    );
+  return keys.filter((key) => !isRefused(key) && mayInvite(key));
 }

@@ -4,8 +4,7 @@ import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
 import { addAccessKey } from '../catalog/access-keys.ts';
 import { changeTeamLimits } from '../catalog/team-limits.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
-import { catalogKeys, SecretBox, storeCredentials } from './credentials.ts';
-import { teamOf } from './teams.ts';
+import { catalogKeys, SecretBox, storeCredentials, teamOf } from './credentials.ts';
 
 const text = JSON.stringify({ Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] });
 const policy = parseKeyPolicy(text);

@@ -7,6 +7,7 @@ import type { JobControl, JobRequest } from '../../base/jobs/jobs.ts';
 import { databaseIssues } from '../../contracts/admin/catalog-database.ts';
 import { withIssues } from '../../contracts/admin/causes.ts';
 import type { AdminService, OpenUploads, StoreStatus, VolumeStatus } from '../../contracts/admin/contract.ts';
+import { jobIssues } from '../../contracts/admin/failing-jobs.ts';
 import type { Issue } from '../../contracts/admin/issues.ts';
 import type { SiteStatus } from '../../contracts/admin/site-status.ts';
 import { withSystemDisks } from '../../contracts/admin/system-disk.ts';
@@ -50,7 +51,6 @@ import { dateService, withClocks } from './status/clocks.ts';
 import { dependsOnOneNode } from './status/code-problems.ts';
 import { settingsIssues } from './status/differing-settings.ts';
 import { earlyWarnings } from './status/early-warnings.ts';
-import { jobIssues } from './status/failing-jobs.ts';
 import { withJoinedNodes } from './status/joined-nodes.ts';
 import { memoryIssues, memoryOfServers } from './status/memory.ts';
 import {

@@ -1,26 +1,14 @@
 /** Tells the caller of a write, before the commit, what the headers of its response will say. */
-import type { Awaitable } from '../../base/async/promises.ts';
+
 import { keepsVersions } from '../catalog/find-version.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
 import type { ReservedId } from '../catalog/reserved-id.ts';
 import { realIdOf } from '../catalog/stamps.ts';
 import type { PutVersion } from '../catalog/versions.ts';
-import { type EncryptionInfo, encryptionInfo } from './encryption/encryption.ts';
-import { type Expiring, withExpiration } from './lifecycle-info.ts';
-
-export type Announcement = Expiring & {
-  readonly versionId: string | undefined;
-  readonly encryption?: EncryptionInfo | undefined;
-};
-
-export type Announced = {
-  /**
-   * Called before the slow steps of the write, and again before its commit. The version id changes between the calls if
-   * another write of the key comes first. If the call rejects, the write fails with that error and stores nothing.
-   */
-  readonly announce?: ((object: Announcement) => Awaitable<void>) | undefined;
-};
+import { encryptionInfo } from './encryption/encryption.ts';
+import { withExpiration } from './lifecycle-info.ts';
+import type { Announced, Announcement } from './store.ts';
 
 type Draft = Pick<VersionRecord, 'key' | 'bytes' | 'tags' | 'modifiedAtMs'> & Pick<Announcement, 'encryption'>;
 type Write = { readonly bucket: BucketRecord; readonly draft: Draft; readonly reservedId: ReservedId | undefined };

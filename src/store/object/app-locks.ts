@@ -6,6 +6,7 @@ import { once } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { runUrgently } from '../../base/teams/current-team.ts';
 import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
+import { checkKey } from '../../contracts/s3/names.ts';
 import { acquireLock, expireLocks, listLocks, releaseLock, renewLock } from '../catalog/app-locks.ts';
 import { BucketView } from '../catalog/bucket-view.ts';
 import { isInForce } from '../catalog/fences.ts';
@@ -16,7 +17,6 @@ import { readRecord, type Scanned, scanRecords } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { AppLocks, LockInfo, NewLock } from './app-lock-contract.ts';
 import type { ObjectContext } from './context.ts';
-import { checkKey } from './names.ts';
 
 /** After a failover, a bucket grants no lock for the longest TTL that it has seen. */
 const maxTtlSeconds = 60;

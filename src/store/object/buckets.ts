@@ -10,6 +10,7 @@ import { currentTeam, serverTeam } from '../../base/teams/current-team.ts';
 import { changedRules } from '../../contracts/checkpoints/rules.ts';
 import { changedNamespaces, noNamespaces } from '../../contracts/hub/namespaces.ts';
 import { newPublicAccessBlock } from '../../contracts/s3/acl.ts';
+import { checkBucketName, refuseReservedName } from '../../contracts/s3/names.ts';
 import type { BucketChangeOptions, NotificationRule } from '../../contracts/s3/notifications.ts';
 import { codeOfClass, isCodedClass } from '../../contracts/storage/erasure-code.ts';
 import { type BucketId, newId } from '../../contracts/storage/ids.ts';
@@ -31,7 +32,6 @@ import { wrapContentKey } from './encryption/content-keys.ts';
 import type { BucketEncryption } from './encryption/encryption.ts';
 import { bucketInfo, objectInfo, uploadInfo } from './info.ts';
 import { checkLifecycleSize } from './lifecycle-info.ts';
-import { checkBucketName, refuseReservedName } from './names.ts';
 import type {
   BucketChange,
   BucketInfo,

@@ -14,6 +14,7 @@ import { encryptedBytes } from '../../base/encryption/chunks.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { giveAtEnd } from '../../base/memory/block-memory.ts';
 import { type PooledBuffer, unpooled } from '../../base/streams/byte-source.ts';
+import { checkKey } from '../../contracts/s3/names.ts';
 import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
 import { type BucketCall, findBucket } from '../catalog/buckets.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
@@ -40,7 +41,6 @@ import { type Readable, readableOf, readInSteps, storedRange } from './encryptio
 import { spaceBytes } from './fill/block-space.ts';
 import { headersOf, resolveRange } from './info.ts';
 import { ListCosts, sharedBlockBytes } from './limits/list-costs.ts';
-import { checkKey } from './names.ts';
 import {
   checkLock,
   checkPreconditions,

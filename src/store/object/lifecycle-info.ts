@@ -1,21 +1,11 @@
-/** What the object API says about lifecycle rules. */
+/** Applies lifecycle rules to the results of the object API, and limits their size. */
+
 import { CopysetError } from '../../base/errors.ts';
 import { KiB } from '../../base/units.ts';
-import { type Aged, type Expiration, objectExpiration } from '../catalog/lifecycle/rules.ts';
+import { type Aged, objectExpiration } from '../catalog/lifecycle/rules.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
-import { type Lifecycle, type LifecycleRule, lifecycleCodec } from '../catalog/records/lifecycle.ts';
-
-export type { Expiration, Lifecycle, LifecycleRule };
-
-export type WithLifecycle = {
-  /** The bucket's lifecycle rules. In a change, undefined deletes them. */
-  readonly lifecycle?: Lifecycle | undefined;
-};
-
-export type Expiring = {
-  /** When a lifecycle rule expires the object or aborts the upload. A version that was asked for by id has none. */
-  readonly expiration?: Expiration | undefined;
-};
+import { lifecycleCodec } from '../catalog/records/lifecycle.ts';
+import type { WithLifecycle } from './store.ts';
 
 /** Adds the expiration to the description of a current version. */
 export function withExpiration<Info>(info: Info, { lifecycle }: BucketRecord, version: Aged): Info {

@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { checkKey } from '../../contracts/s3/names.ts';
 import { type BucketCall, findBucket } from '../catalog/buckets.ts';
 import { counted, versionCharge } from '../catalog/charges.ts';
 import { changeEvent, putEvent } from '../catalog/events.ts';
@@ -42,7 +43,6 @@ import { chooseEncryption, openContentKey, wrapContentKey } from './encryption/c
 import { type CustomerKey, hidesMd5 } from './encryption/encryption.ts';
 import { haveSameTags, headersOf, newObjectInfo, objectInfo, resolveReadRange } from './info.ts';
 import { withExpiration } from './lifecycle-info.ts';
-import { checkKey } from './names.ts';
 import { findReplication } from './replication-info.ts';
 import { type WithStandby, writeDeadline } from './standby-transfer.ts';
 import type {

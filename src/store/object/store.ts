@@ -33,7 +33,6 @@
  * - Every call that names a bucket also accepts the options of `BucketCall`, and must pass them to `findBucket`.
  * - Conditions of writes are checked when the request arrives and again in the commit.
  */
-
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
 import type { ByteSource, PooledBuffer } from '../../base/streams/byte-source.ts';
@@ -46,12 +45,12 @@ import type { Attributed, BucketChangeOptions, NotificationRule } from '../../co
 import type { ObjectLockSetting, VersionLock } from '../../contracts/s3/object-lock.ts';
 import type { BucketId, UploadId } from '../../contracts/storage/ids.ts';
 import type { BucketPage } from '../catalog/buckets.ts';
+import type { Expiration } from '../catalog/lifecycle/rules.ts';
+import type { Lifecycle } from '../catalog/records/lifecycle.ts';
 import type { FilePiece, Piece, PieceOptions } from '../replica/piece.ts';
-import type { Announced } from './announcement.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
 import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest } from './encryption/encryption.ts';
 import type { RemoteBody } from './fill/contract.ts';
-import type { Expiring, WithLifecycle } from './lifecycle-info.ts';
 import type { ReadPlan } from './read-plan.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
 import type { WithStandby } from './standby-transfer.ts';
@@ -510,3 +509,28 @@ export type ObjectChange = { readonly tags?: Tags; readonly acl?: CannedAcl; rea
 
 export type ObjectPath = { readonly bucket: string; readonly key: string };
 export type UploadPath = ObjectPath & { readonly id: UploadId };
+
+export type Announcement = Expiring & {
+  readonly versionId: string | undefined;
+  readonly encryption?: EncryptionInfo | undefined;
+};
+
+export type Announced = {
+  /**
+   * Called before the slow steps of the write, and again before its commit. The version id changes between the calls if
+   * another write of the key comes first. If the call rejects, the write fails with that error and stores nothing.
+   */
+  readonly announce?: ((object: Announcement) => Awaitable<void>) | undefined;
+};
+
+export type LifecycleRule = Lifecycle['rules'][number];
+
+export type WithLifecycle = {
+  /** The bucket's lifecycle rules. In a change, undefined deletes them. */
+  readonly lifecycle?: Lifecycle | undefined;
+};
+
+export type Expiring = {
+  /** When a lifecycle rule expires the object or aborts the upload. A version that was asked for by id has none. */
+  readonly expiration?: Expiration | undefined;
+};

@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { checkKey } from '../../contracts/s3/names.ts';
 import { newId, type UploadId } from '../../contracts/storage/ids.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { partCharge } from '../catalog/charges.ts';
@@ -23,7 +24,6 @@ import type { ObjectContext } from './context.ts';
 import { chooseEncryption, openUploadKey, wrapContentKey } from './encryption/content-keys.ts';
 import { type CustomerKey, encryptionInfo, hidesMd5 } from './encryption/encryption.ts';
 import { headersOf, partInfo, uploadInfo } from './info.ts';
-import { checkKey } from './names.ts';
 import { checkLock, withSession } from './objects.ts';
 import type { StandbyTransfer, WithStandby } from './standby-transfer.ts';
 import type {

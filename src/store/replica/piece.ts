@@ -5,10 +5,13 @@
  * The reader of a stream of pieces releases each one before it asks for the next, and says how far it got. The next
  * piece continues there, from another source if necessary.
  */
+
 import { present } from '../../base/assert.ts';
 import { copyInto } from '../../base/bytes.ts';
+import { storedChunkBytes } from '../../base/encryption/chunks.ts';
 import { crc32 } from '../../base/hash/hash.ts';
 import { type FileSpan, libc } from '../../base/os/libc.ts';
+import { KiB } from '../../base/units.ts';
 
 /** Bytes in memory, which are already verified. */
 type InMemory = { readonly bytes: Uint8Array };
@@ -118,4 +121,18 @@ export function readChunks({ span, chunkBytes, table }: Chunks, from: number, in
     if (crc32(into.subarray(at, at + chunkBytes)) !== expected) return 'damaged';
   }
   return undefined;
+}
+
+/** Blocks of at least this size are sent directly from the page cache if possible. */
+export const minFileRangeBytes = 64 * KiB;
+/** A download is sent in slices of this size, which stay in the CPU's cache from reading to sending. */
+export const maxSliceBytes = 256 * KiB;
+/** The size of slices while memory is short. Nothing smaller can be verified. */
+export const minSliceBytes = 64 * KiB;
+/** While memory is short, a slow client loses larger pieces, and gets ranges of this size. */
+export const smallRangeBytes = 512 * KiB;
+
+/** A slice exists as plaintext and as TLS records. Decryption can add a chunk to it, and keeps a part of the next. */
+export function costOfSlice(bytes: number, { isEncrypted }: { readonly isEncrypted?: boolean | undefined }): number {
+  return 2 * bytes + (isEncrypted ? 2 * Math.min(storedChunkBytes, bytes) : 0);
 }

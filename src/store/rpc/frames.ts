@@ -236,3 +236,6 @@ export function errorSink(head: FrameHead, done: (error: CopysetError) => void):
     done(fromWire({ code: code === 'bug' ? 'node.failed' : code, message, details } as WireError));
   });
 }
+
+/** A frame of at most `maxInlineBytes`, which only a connection between sites carries. */
+export type SmallFrame = Omit<FrameHead, 'bodyBytes'> & { readonly body: Uint8Array };

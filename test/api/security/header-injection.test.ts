@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from 'vitest';
 import { bucketRules } from '../../../src/api/s3/bucket-rules.ts';
+import type { ForwardedRequest } from '../../../src/api/s3/forwarded-request.ts';
 import { forward } from '../../../src/api/s3/forwarding.ts';
 import { formatReplyHead } from '../../../src/api/s3/http/socket/writer.ts';
 import { HeaderFields } from '../../../src/api/s3/request.ts';
@@ -10,7 +11,6 @@ import { systemClock } from '../../../src/base/clock.ts';
 import { byteSourceOf } from '../../../src/base/streams/byte-source.ts';
 import { amzDate } from '../../../src/contracts/s3/sigv4/canonical.ts';
 import { rootCredentials } from '../../../src/store/access/credentials.ts';
-import type { ForwardedRequest } from '../../../src/store/object/forwarded-request.ts';
 import { errorCode, startTestS3Api, type TestS3Api, testAccountId, testKey } from '../../support/s3-api.ts';
 import { type HeaderList, presign, presignV2 } from '../../support/s3-signer.ts';
 import { overwriteRecord } from './old-records.ts';

@@ -1,8 +1,8 @@
 /** The headers of safetensors files. An input is the JSON text, which gets its length field here. */
 import assert from 'node:assert/strict';
-import { sectionsOf } from '../../../src/store/object/tensors/boundaries.ts';
-import { HeaderWatcher } from '../../../src/store/object/tensors/header-watcher.ts';
-import { parseHeader } from '../../../src/store/object/tensors/safetensors.ts';
+import { sectionsOf } from '../../../src/contracts/checkpoints/safetensors/boundaries.ts';
+import { HeaderWatcher } from '../../../src/contracts/checkpoints/safetensors/header-watcher.ts';
+import { parseHeader } from '../../../src/contracts/checkpoints/safetensors/safetensors.ts';
 import { headerFor } from '../../support/safetensors.ts';
 import type { FuzzTarget } from '../target.ts';
 

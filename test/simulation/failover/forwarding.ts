@@ -2,11 +2,12 @@
  * Sends the requests of simulated clients from a replica to the home, through src/features/sites/requests/forward.ts.
  * The S3 API is left out: a request carries only a number, with which the home finds the work that it stands for.
  */
+
+import type { Forward } from '../../../src/api/s3/forwarded-request.ts';
 import type { CallOptions } from '../../../src/base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../src/base/errors.ts';
 import type { Replication } from '../../../src/features/sites/replication.ts';
 import { forwardToHomes } from '../../../src/features/sites/requests/forward.ts';
-import type { Forward } from '../../../src/store/object/forwarded-request.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { bucket } from '../sites/world.ts';
 import type { Group } from './group.ts';

@@ -1,6 +1,7 @@
 /** One simulated site: the production code of objects and replication, on a catalog and volumes in memory. */
 
 import { setMaxListeners } from 'node:events';
+import type { Forward } from '../../../src/api/s3/forwarded-request.ts';
 import type { CallOptions } from '../../../src/base/async/abort.ts';
 import { Semaphore } from '../../../src/base/async/semaphore.ts';
 import { steadyClock } from '../../../src/base/clock.ts';
@@ -19,7 +20,6 @@ import { continueStamps, Stamps } from '../../../src/store/catalog/stamps.ts';
 import type { Commit, Kv } from '../../../src/store/kv/kv.ts';
 import { MemoryKv, MemoryKvFile } from '../../../src/store/kv/memory/memory-kv.ts';
 import type { ObjectContext } from '../../../src/store/object/context.ts';
-import type { Forward } from '../../../src/store/object/forwarded-request.ts';
 import { createObjectStore } from '../../../src/store/object/object-store.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { MemoryVolume } from '../../../src/store/volume/memory/memory-volume.ts';

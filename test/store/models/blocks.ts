@@ -5,9 +5,13 @@
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { blake3 } from 'hash-wasm';
+import { blockEnd, sectionsOf } from '../../../src/contracts/checkpoints/safetensors/boundaries.ts';
+import {
+  headerBytesOf,
+  parseHeader,
+  signatureBytes,
+} from '../../../src/contracts/checkpoints/safetensors/safetensors.ts';
 import { defaultObjectLimits } from '../../../src/store/object/context.ts';
-import { blockEnd, sectionsOf } from '../../../src/store/object/tensors/boundaries.ts';
-import { headerBytesOf, parseHeader, signatureBytes } from '../../../src/store/object/tensors/safetensors.ts';
 
 const blake3Code = '1e';
 const partBytes = 8 * 2 ** 20;

@@ -8,7 +8,7 @@ import { systemRandom } from '../../../src/base/random.ts';
 import { GiB, MiB } from '../../../src/base/units.ts';
 import type { S3Path } from '../../../src/clients/s3/client.ts';
 import { openS3Client } from '../../../src/clients/s3/open-s3-client.ts';
-import { maxKeyBytes } from '../../../src/store/object/names.ts';
+import { maxKeyBytes } from '../../../src/contracts/s3/names.ts';
 import { putHugeObject } from '../huge-object.ts';
 import type { Request, Tenant } from './tenant.ts';
 

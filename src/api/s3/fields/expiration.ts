@@ -1,5 +1,5 @@
 /** The headers that say when a lifecycle rule removes an object or an upload. */
-import type { Expiring } from '../../../store/object/lifecycle-info.ts';
+import type { Expiring } from '../../../store/object/store.ts';
 import { httpTime } from './values.ts';
 
 export function expirationHeaders({ expiration }: Expiring): Readonly<Record<string, string>> {

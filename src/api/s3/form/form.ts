@@ -10,7 +10,7 @@
 
 import { utf8 } from '../../../base/bytes.ts';
 import { type ByteSource, byteSourceOf, type PooledBuffer, unpooled } from '../../../base/streams/byte-source.ts';
-import { maxKeyBytes } from '../../../store/object/names.ts';
+import { maxKeyBytes } from '../../../contracts/s3/names.ts';
 import { s3Error } from '../errors.ts';
 import { keyFromBytes, type ObjectTarget, type RequestHead } from '../request.ts';
 import { hasMeaning } from './field-names.ts';

@@ -7,7 +7,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { type ByteSource, byteSourceOf, type PooledBuffer } from '../../../base/streams/byte-source.ts';
 import { idBytes, type RequestId } from '../../../contracts/storage/ids.ts';
-import type { Forward, ForwardedRequest } from '../../../store/object/forwarded-request.ts';
+import type { Forward, ForwardedRequest } from '../forwarded-request.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
 import { type Client, maxOtherAddresses, validAddress } from '../trusted-proxies.ts';
 import { newQueues } from './admission.ts';

@@ -3,16 +3,14 @@
  * the body cannot be sent completely, the connection is closed, and the client notices that Content-Length was not
  * reached.
  */
-
 import { assert, present } from '../../../base/assert.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import type { FileSpan } from '../../../base/os/libc.ts';
 import type { PooledBuffer } from '../../../base/streams/byte-source.ts';
 import { declaration } from '../../../contracts/s3/write-xml.ts';
-import { minFileRangeBytes } from '../../../store/object/content/block-sizes.ts';
 import { buffersOf, scratchCopy } from '../../../store/object/send/read-pieces.ts';
-import { type FilePiece, lengthOf } from '../../../store/replica/piece.ts';
+import { type FilePiece, lengthOf, minFileRangeBytes } from '../../../store/replica/piece.ts';
 import type { BuffersBody, Reply, ReplyBody } from '../operation.ts';
 import type { BodySink } from './transport.ts';
 

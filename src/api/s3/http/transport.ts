@@ -11,7 +11,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import type { ReadBudget } from '../../../base/net/read-budget.ts';
 import type { FileSpan } from '../../../base/os/libc.ts';
 import type { ByteSource } from '../../../base/streams/byte-source.ts';
-import type { ForwardedReply } from '../../../store/object/forwarded-request.ts';
+import type { ForwardedReply } from '../forwarded-request.ts';
 import type { S3Limits } from '../limits.ts';
 import type { RequestHead } from '../request.ts';
 import type { Client } from '../trusted-proxies.ts';

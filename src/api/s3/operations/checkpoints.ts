@@ -6,7 +6,7 @@
 import { commitKey } from '../../../contracts/checkpoints/commit-keys.ts';
 import type { CheckpointRule, CheckpointRuleChange, CommitRequest } from '../../../contracts/checkpoints/contract.ts';
 import { parentFolder } from '../../../contracts/checkpoints/last-files/names.ts';
-import { checkKey } from '../../../store/object/names.ts';
+import { checkKey } from '../../../contracts/s3/names.ts';
 import { readDocument } from '../body.ts';
 import { s3Error } from '../errors.ts';
 import { encryptionHeaderNames, encryptionValues, newEncryption, parseFlag } from '../fields/encryption.ts';

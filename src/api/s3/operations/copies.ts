@@ -2,9 +2,8 @@
 
 import { isCopysetError } from '../../../base/errors.ts';
 import type { Action, ConditionValues } from '../../../contracts/policy/action.ts';
-import type { Announcement } from '../../../store/object/announcement.ts';
 import type { CustomerKey } from '../../../store/object/encryption/encryption.ts';
-import type { CopyOptions, ObjectInfo, ObjectPath, RangeRequest } from '../../../store/object/store.ts';
+import type { Announcement, CopyOptions, ObjectInfo, ObjectPath, RangeRequest } from '../../../store/object/store.ts';
 import { s3Error } from '../errors.ts';
 import { checksumElements, partChecksumElements, requestedKind } from '../fields/checksums.ts';
 import { checkSourceConditions, sourceConditions, writeCondition, writeConditions } from '../fields/conditions.ts';

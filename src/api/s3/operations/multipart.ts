@@ -1,11 +1,10 @@
 /** Multipart uploads (docs.aws.amazon.com/AmazonS3/latest/userguide/mpuoverview.html). */
-
 import { type Computation, mapping } from '../../../base/async/computation.ts';
 import { computeInSteps } from '../../../base/async/steps.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
-import type { Announcement } from '../../../store/object/announcement.ts';
 import type {
+  Announcement,
   CompletedPart,
   Completion,
   PartInfo,

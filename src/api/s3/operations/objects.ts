@@ -1,8 +1,7 @@
 /** Writes and reads objects. */
-
 import { isCopysetError } from '../../../base/errors.ts';
 import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
-import { requireCustomerKey } from '../../../store/object/encryption/content-keys.ts';
+import { requireCustomerKey } from '../../../store/object/encryption/encryption.ts';
 import { resolveReadRange } from '../../../store/object/info.ts';
 import type { ObjectInfo, ObjectReader, RangeRequest, ReadRange } from '../../../store/object/store.ts';
 import { s3Error } from '../errors.ts';

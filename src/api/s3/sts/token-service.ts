@@ -17,9 +17,9 @@ import {
   type Role,
   rootArn,
   type Session,
+  teamOf,
 } from '../../../store/access/credentials.ts';
 import { mayAssumeRoles } from '../../../store/access/decide.ts';
-import { teamOf } from '../../../store/access/teams.ts';
 import { type Grant, issueTemporaryCredentials } from '../../../store/access/temporary-credentials.ts';
 import { describeClaims, holderOf, isTrusted, type JwtClaims } from '../../openid/jwt-claims.ts';
 import type { TokenVerifier } from '../../openid/token-verifier.ts';

@@ -26,7 +26,7 @@ import { readNewestMark } from '../../../store/catalog/history.ts';
 import type { VolumeEntry } from '../../../store/catalog/records/volume-entry.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { openOsDisk } from '../../../store/disk/os/os-disk.ts';
-import type { HistoryGuard } from '../../../store/object/collect/collector.ts';
+import type { CatalogHistory } from '../../../store/maintenance/catalog-history.ts';
 import { type VolumeRegistry, withVolumeTimeout } from '../../../store/replica/volume-registry.ts';
 import { alongside } from '../alongside.ts';
 import { createSnapshot, isBaseDue, isListingDue, renewBase } from '../create-snapshot.ts';
@@ -45,7 +45,7 @@ import { pruneCopy } from './prune-copy.ts';
 export type CatalogCopiesOptions = {
   readonly source: Source;
   readonly registry: VolumeRegistry;
-  readonly history: Pick<HistoryGuard, 'isOld' | 'guardPass'>;
+  readonly history: Pick<CatalogHistory, 'isOld' | 'guardPass'>;
   readonly isCoordinator: () => boolean;
   readonly rootSecret: () => string;
   readonly usesDisks: boolean;

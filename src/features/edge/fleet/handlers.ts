@@ -4,10 +4,10 @@ import { CopysetError } from '../../../base/errors.ts';
 import { give } from '../../../base/memory/block-memory.ts';
 import { runForTeam } from '../../../base/teams/current-team.ts';
 import { anonymousTeam } from '../../../base/teams/team.ts';
+import { checkKey } from '../../../contracts/s3/names.ts';
 import type { RecordCodec } from '../../../store/catalog/codec/record.ts';
-import { checkKey } from '../../../store/object/names.ts';
+import type { BlockCache } from '../../../store/disk-cache/block-cache.ts';
 import type { RpcHandlers } from '../../../store/rpc/rpc.ts';
-import type { BlockCache } from '../block-cache.ts';
 import { loadCall, maxTeamLength, readCall } from './messages.ts';
 import type { SharedCache } from './shared-cache.ts';
 

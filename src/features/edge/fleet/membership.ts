@@ -2,7 +2,6 @@
  * Makes an edge a member of its fleet. It opens the port for the other members, tells the site about itself, and stores
  * the site's list, so that members which restart during an outage still find each other.
  */
-
 import { concatBytes, equalBytes, utf8 } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { type Address, address as addressType, printAddress } from '../../../base/config/value.ts';
@@ -15,11 +14,11 @@ import type { Log } from '../../../base/observe/log.ts';
 import type { FleetAtMember, MemberState } from '../../../contracts/admin/edge-service.ts';
 import type { Disk } from '../../../store/disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../../store/disk/whole-file.ts';
+import type { BlockCache } from '../../../store/disk-cache/block-cache.ts';
 import type { BlockThreads } from '../../../store/rpc/blocks/block-threads.ts';
 import { connectRpc } from '../../../store/rpc/connect.ts';
 import { listenRpc, type RpcListener } from '../../../store/rpc/listen.ts';
 import type { RpcHandlers } from '../../../store/rpc/rpc.ts';
-import type { BlockCache } from '../block-cache.ts';
 import type { MemberInfo } from '../site/member-records.ts';
 import { type MemberList, memberListCodec, type SyncAnswer } from '../site/messages.ts';
 import type { EdgeToken } from '../site/token.ts';

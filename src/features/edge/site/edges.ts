@@ -3,6 +3,7 @@
  * kind of key and their own methods (serve-edges.ts). docs/design/edges.md explains the design.
  */
 
+import type { Forward } from '../../../api/s3/forwarded-request.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { nodeName, readValue } from '../../../base/config/value.ts';
@@ -11,8 +12,7 @@ import { dayMs } from '../../../base/units.ts';
 import type { EdgeGrant, EdgeService, EdgeStatus, NewEdge } from '../../../contracts/admin/edge-service.ts';
 import { throwIfUnconfirmed } from '../../../contracts/admin/unconfirmed-sites.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
-import { type Credentials, SecretBox } from '../../../store/access/credentials.ts';
-import { edgeOfKey, readerKeyOf, readerOf } from '../../../store/access/edge-keys.ts';
+import { type Credentials, edgeOfKey, SecretBox } from '../../../store/access/credentials.ts';
 import {
   additionKey,
   allEdges,
@@ -33,11 +33,11 @@ import {
   transact,
   unchanged,
 } from '../../../store/catalog/stored.ts';
-import type { Forward } from '../../../store/object/forwarded-request.ts';
 import type { OtherCallers } from '../../sites/group/dependencies.ts';
 import type { Caller } from '../../sites/group/wire/answer.ts';
 import { type BlockMethod, maxEdgeRequestBytes, type Peer, type PeerMethod } from '../../sites/peers.ts';
 import { refuseWhileStarting } from '../../sites/requests/forward.ts';
+import { readerKeyOf, readerOf } from '../reader-key.ts';
 import { machinesOf, readEdgeStatus, readReports } from './edge-status.ts';
 import { findGrantable, grantOf, namesOf, refuseSuccessors } from './grants.ts';
 import { findFleets, membersOf } from './member-records.ts';

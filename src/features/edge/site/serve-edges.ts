@@ -8,6 +8,7 @@
  * - `edge-forward` passes a request to the S3 API, with the address from which the edge has called.
  */
 
+import type { Forward } from '../../../api/s3/forwarded-request.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { shareNextCall } from '../../../base/async/shared-call.ts';
 import { Steps } from '../../../base/async/steps.ts';
@@ -16,7 +17,6 @@ import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { Counter } from '../../../base/observe/metrics/metrics.ts';
 import { TeamSemaphore } from '../../../base/teams/team-semaphore.ts';
-import { type EdgeSecret, readerKeyOf } from '../../../store/access/edge-keys.ts';
 import { fieldsFor } from '../../../store/catalog/bucket-travel.ts';
 import { type EdgeRecord, edgeReportKey, noSitePins } from '../../../store/catalog/records/attachment.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
@@ -26,7 +26,6 @@ import { isReplicated, mayLackVersions, readCompleteMs, sitesOf } from '../../..
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { walkWithCachedNodes } from '../../../store/object/content/read-content.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
-import type { Forward } from '../../../store/object/forwarded-request.ts';
 import { serveBlocks } from '../../sites/blocks/serve-blocks.ts';
 import type { GroupDependencies } from '../../sites/group/dependencies.ts';
 import { peersOf } from '../../sites/group/site-list.ts';
@@ -41,6 +40,7 @@ import {
 import type { WantedBlock } from '../../sites/protocol/messages.ts';
 import { answerForwarded } from '../../sites/requests/forward.ts';
 import type { SharedListener } from '../../sites/start.ts';
+import { type EdgeSecret, readerKeyOf } from '../reader-key.ts';
 import { callLimits, limited } from './call-limits.ts';
 import { readGranted } from './grants.ts';
 import { checkReport } from './member-report.ts';

@@ -1,9 +1,9 @@
 import { printChecked, readChecked } from '../../../base/encryption/checked-text.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { EdgeSecret } from '../../../store/access/edge-keys.ts';
 import { idField, listField, textField } from '../../../store/catalog/codec/fields.ts';
 import { defineRecord, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import type { EdgeSecret } from '../reader-key.ts';
 
 const fields = {
   id: required(1, idField<string>()),

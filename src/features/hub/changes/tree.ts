@@ -4,7 +4,7 @@ import { type Computation, filtering, mapping } from '../../../base/async/comput
 import { startHash } from '../../../base/hash/hash.ts';
 import { type HubFile, maxFiles } from '../../../contracts/hub/documents.ts';
 import { isFilePath, type RepositoryPlace, revisionPrefix } from '../../../contracts/hub/layout.ts';
-import { maxKeyBytes } from '../../../store/object/names.ts';
+import { maxKeyBytes } from '../../../contracts/s3/names.ts';
 import { hubError } from '../errors.ts';
 
 /** Returns the id that Git gives a file with this content. */

@@ -5,10 +5,10 @@
 import { alignUp } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
+import { blockEnd, type Sections } from '../../../contracts/checkpoints/safetensors/boundaries.ts';
 import { type HubFile, hashOf } from '../../../contracts/hub/documents.ts';
 import { hashMetadata, revisionPrefix } from '../../../contracts/hub/layout.ts';
 import type { GetOptions, ObjectReader, UploadInfo } from '../../../store/object/store.ts';
-import { blockEnd, type Sections } from '../../../store/object/tensors/boundaries.ts';
 import { hubError } from '../errors.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import type { MirroredFile, Progress } from './contract.ts';

@@ -5,11 +5,11 @@ import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.t
 import { KiB, MiB } from '../../../base/units.ts';
 import { isTransient } from '../../../clients/hub/failure.ts';
 import { verified } from '../../../clients/hub/verify.ts';
+import type { Sections } from '../../../contracts/checkpoints/safetensors/boundaries.ts';
 import { type Commit, hashOf } from '../../../contracts/hub/documents.ts';
 import { commitsPrefix, hashMetadata, isCommitId } from '../../../contracts/hub/layout.ts';
 import type { Fence } from '../../../store/object/app-lock-contract.ts';
 import type { CompletedPart, ObjectHeaders, UploadPath } from '../../../store/object/store.ts';
-import type { Sections } from '../../../store/object/tensors/boundaries.ts';
 import { bodyOf, type HubBucket, orMissing } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
 import { watchHeader } from '../part-places.ts';

@@ -1,8 +1,8 @@
 /** The running parts of this feature, as the server, the admin operations and the status use them. */
 
+import type { Forward } from '../../../api/s3/forwarded-request.ts';
 import type { FailoverService } from '../../../contracts/admin/failover-service.ts';
 import type { Host } from '../../../store/admin/feature.ts';
-import type { Forward } from '../../../store/object/forwarded-request.ts';
 import type { Arbiter } from '../../../store/startup/catalog/arbiter.ts';
 import type { Attachments } from '../group/attachments/attachments.ts';
 import type { Group } from '../group/group.ts';

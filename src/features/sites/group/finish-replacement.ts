@@ -5,8 +5,7 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex } from '../../../base/bytes.ts';
-import { adminKeysOf } from '../../../store/access/admin-keys.ts';
-import { endReplacement, readReplacement } from '../../../store/access/data-key.ts';
+import { adminKeysOf, endReplacement, readReplacement } from '../../../store/access/data-key.ts';
 import { changeAccessKey, listAccessKeys } from '../../../store/catalog/access-keys.ts';
 import { isRoleId } from '../../../store/catalog/records/access-key.ts';
 import type { GroupRecords } from './group-records.ts';

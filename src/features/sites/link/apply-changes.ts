@@ -3,6 +3,7 @@
 import { assert } from '../../../base/assert.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { mayShareContent } from '../../../contracts/hub/layout.ts';
 import { planLockCopies } from '../../../store/catalog/app-locks.ts';
 import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
 import { planVersions } from '../../../store/catalog/plan-versions.ts';
@@ -19,7 +20,6 @@ import {
 import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { readRecord, type Stored } from '../../../store/catalog/stored.ts';
 import { recordKeyUse } from '../../../store/catalog/used-keys.ts';
-import { mayShareContent } from '../../../store/object/content/content-id.ts';
 import { idOf, merge, type VersionState } from '../protocol/core/merge.ts';
 import { type Effect, planKeeping } from '../protocol/keep-removed.ts';
 import { wouldBreakRetention } from '../protocol/problems.ts';

@@ -3,6 +3,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { equalBytes, hex, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { sha256 } from '../../../base/hash/hash.ts';
+import { setAsideSuffix } from '../../../contracts/s3/names.ts';
 import { listBuckets, removeBucket } from '../../../store/catalog/buckets.ts';
 import { planVersions, removing } from '../../../store/catalog/plan-versions.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
@@ -11,7 +12,6 @@ import { readRecord, type Stored, transact, unchanged } from '../../../store/cat
 import { resumeWrites } from '../../../store/catalog/versions.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
-import { setAsideSuffix } from '../../../store/object/names.ts';
 
 /** `original` is the bucket to which the writes were made. It is missing if this site cannot tell which one that is. */
 export type Holding = { readonly holder: BucketRecord; readonly original: BucketRecord | undefined };

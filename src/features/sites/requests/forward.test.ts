@@ -1,9 +1,9 @@
 import { once } from 'node:events';
 import { Readable } from 'node:stream';
 import { expect, onTestFinished, test } from 'vitest';
+import type { Forward } from '../../../api/s3/forwarded-request.ts';
 import { systemClock as clock } from '../../../base/clock.ts';
 import { silentLog as log } from '../../../base/observe/log.ts';
-import type { Forward } from '../../../store/object/forwarded-request.ts';
 import { connectToPeers } from '../group/wire/connect.ts';
 import { dial } from '../group/wire/dial.ts';
 import { listenForPeers, maxConnections } from '../group/wire/listen.ts';

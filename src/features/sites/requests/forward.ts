@@ -11,6 +11,13 @@
  *    passed on only if the replica has caught up, or does so before each read.
  */
 
+import {
+  type Forward,
+  type ForwardedReply,
+  type ForwardedRequest,
+  type ForwardOptions,
+  isRepeatable,
+} from '../../../api/s3/forwarded-request.ts';
 import { type CallOptions, LinkedAbort } from '../../../base/async/abort.ts';
 import { concatBytes } from '../../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../../base/clock.ts';
@@ -22,13 +29,6 @@ import { anonymousTeam } from '../../../base/teams/team.ts';
 import { TeamPlaces } from '../../../base/teams/team-places.ts';
 import { flagField, listField, textField, textMapField, uintField } from '../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, required } from '../../../store/catalog/codec/record.ts';
-import {
-  type Forward,
-  type ForwardedReply,
-  type ForwardedRequest,
-  type ForwardOptions,
-  isRepeatable,
-} from '../../../store/object/forwarded-request.ts';
 import { readPlanField } from '../../../store/object/read-plan.ts';
 import { decodeMessage, maxMessageBytes, type PeerMethod, type Peers } from '../peers.ts';
 import type { Replication } from '../replication.ts';

@@ -2,6 +2,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
+import { checkBucketName } from '../../../contracts/s3/names.ts';
 import { planNewBucket } from '../../../store/catalog/bucket-count.ts';
 import { sharedSettings, storedAs } from '../../../store/catalog/bucket-travel.ts';
 import { isEmpty } from '../../../store/catalog/buckets.ts';
@@ -11,7 +12,6 @@ import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalo
 import { linkKey, linkReportKey } from '../../../store/catalog/records/link.ts';
 import { isReplicated, sitesOf } from '../../../store/catalog/replicated.ts';
 import { asRead, readRecord, transact } from '../../../store/catalog/stored.ts';
-import { checkBucketName } from '../../../store/object/names.ts';
 import type { Peer } from '../peers.ts';
 import { onlyRoles, takesBack, ticketOf } from '../protocol/core/roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';

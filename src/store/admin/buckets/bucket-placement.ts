@@ -5,6 +5,7 @@ import { storageKind } from '../../../base/config/value.ts';
 import { CopysetError, needsForce } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import type { NewBucket, NewPlacement, PlacementProgress, UsableSpace } from '../../../contracts/admin/contract.ts';
+import { checkBucketName, refuseReservedName } from '../../../contracts/s3/names.ts';
 import {
   codedClassId,
   codeOfClass,
@@ -21,7 +22,6 @@ import { kindOf, type VolumeEntry } from '../../catalog/records/volume-entry.ts'
 import { type ClassLayout, type PlacementRule, parseRule, printClass, printRule } from '../../layout/layout.ts';
 import { startMove } from '../../maintenance/move-buckets.ts';
 import { codedPlacement, defaultQuorum } from '../../object/buckets.ts';
-import { checkBucketName, refuseReservedName } from '../../object/names.ts';
 import { classWithRule, type PlacementClass, previewClass } from '../../replica/change-volumes.ts';
 import { type CodedClass, requireFit } from '../../replica/core/code-fit.ts';
 import { weakening } from '../../replica/core/may-fail.ts';

@@ -7,9 +7,14 @@ import type { AccessKeyService } from '../../../contracts/admin/contract.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import type { RootKeyReplacement } from '../../../contracts/admin/root-key-replacement.ts';
 import { isSecretKey, secretKeyRules } from '../../../contracts/s3/access-key-syntax.ts';
-import { adminKeysOf } from '../../access/admin-keys.ts';
 import { SecretBox } from '../../access/credentials.ts';
-import { beginReplacement, readReplacedKeyIds, readReplacement, rootKeyIdOf } from '../../access/data-key.ts';
+import {
+  adminKeysOf,
+  beginReplacement,
+  readReplacedKeyIds,
+  readReplacement,
+  rootKeyIdOf,
+} from '../../access/data-key.ts';
 import { listAccessKeys } from '../../catalog/access-keys.ts';
 import { readSiteState } from '../../catalog/nodes.ts';
 import { allEdges, edgeCodec } from '../../catalog/records/attachment.ts';

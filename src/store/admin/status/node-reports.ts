@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { machineAddresses } from '../../../base/net/own-address.ts';
 import type { JobProgress } from '../../../contracts/admin/contract.ts';
+import { maxListedJobs } from '../../../contracts/admin/failing-jobs.ts';
 import type { Issue } from '../../../contracts/admin/issues.ts';
 import { systemDiskIssues } from '../../../contracts/admin/system-disk.ts';
 import { unreadLogIssues } from '../../../contracts/admin/unread-log.ts';
@@ -11,7 +12,6 @@ import type { NodeReport } from '../../cluster/node-calls.ts';
 import { maxReportedBlocks } from '../../replica/readability.ts';
 import { fullPostgres } from '../../startup/catalog/shared-catalog.ts';
 import type { ServiceParts } from '../service-parts.ts';
-import { maxListedJobs } from './failing-jobs.ts';
 
 export function ownReport(deps: ServiceParts): NodeReport {
   const { jobs, positions, garbageObstacle, observations, storage, cluster, directory } = deps;

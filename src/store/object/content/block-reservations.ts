@@ -10,12 +10,12 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { acquireMemory, type BodyPermit } from '../../../base/async/transfer-permits.ts';
 import { blockPageOffset } from '../../../base/memory/aligned-memory.ts';
 import { type BlockMemory, give } from '../../../base/memory/block-memory.ts';
+import { blockEnd, type Sections } from '../../../contracts/checkpoints/safetensors/boundaries.ts';
 import type { ClassId } from '../../../contracts/storage/block-address.ts';
 import type { ObjectContext } from '../context.ts';
 import { minSharedBytes, spaceBytes } from '../fill/block-space.ts';
 import type { Filled, Filler, FillListener } from '../fill/contract.ts';
 import { shortBlockBytes } from '../fill/slow-uploads.ts';
-import { blockEnd, type Sections } from '../tensors/boundaries.ts';
 
 /** The memory of one block, with its share of the budget. */
 export class ReservedBlock {

@@ -2,9 +2,11 @@
  * A block store that tries the cache tiers on other servers before it reads from the volumes. It also counts how many
  * bytes came from each source.
  */
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { copyOf } from '../../../base/bytes.ts';
 import { throwIfBug } from '../../../base/errors.ts';
+import { MiB } from '../../../base/units.ts';
 import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import type { ByteRange } from '../../../contracts/storage/byte-range.ts';
 import { type CacheTier, type PartOptions, wholeParts } from '../../cache/cache-tier.ts';
@@ -117,3 +119,6 @@ export class CachedBlocks extends ReplicatedBlocks {
     });
   }
 }
+
+/** Blocks up to this size are kept in the memory cache. */
+export const maxCachedBytes = MiB;

@@ -3,15 +3,13 @@
  * The id comes from the blocks and not from `hub-hash`, because equal files take space twice if they were encrypted
  * separately, or cut differently. A copy inherits it, because the blocks of a version may be replaced later.
  */
+
 import { startHash } from '../../../base/hash/hash.ts';
-import { isInRepository } from '../../../contracts/hub/layout.ts';
+import { mayShareContent } from '../../../contracts/hub/layout.ts';
 import type { NewVersion } from '../../catalog/versions.ts';
 import { declaredHash } from './declared-hash.ts';
 
 const idBytes = 16;
-
-/** Whether a version with this key can have a content id. */
-export const mayShareContent = isInRepository;
 
 /** Whether a new version with this key and these headers gets a content id. */
 export function isHubFile(version: Pick<NewVersion, 'key' | 'metadata'>): boolean {

@@ -14,9 +14,10 @@ import { isCodedClass } from '../../../contracts/storage/erasure-code.ts';
 import type { Content } from '../../catalog/records/version.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
 import type { FilePiece, Outcome, Piece, PieceOptions } from '../../replica/piece.ts';
+import { minFileRangeBytes, smallRangeBytes } from '../../replica/piece.ts';
 import type { ObjectContext } from '../context.ts';
 import type { BlockPart } from '../read-ahead/pieces.ts';
-import { maxCachedBytes, minFileRangeBytes, smallRangeBytes } from './block-sizes.ts';
+import { maxCachedBytes } from './cached-blocks.ts';
 import { onlyReference, type PlacedRef, type WalkOptions, walkContent } from './manifest.ts';
 import { inWindow, type WindowPart } from './read-window.ts';
 

@@ -13,6 +13,7 @@ import type { BlockRef } from '../../catalog/codec/fields.ts';
 import type { SizeLimit } from '../../catalog/quotas.ts';
 import type { Content } from '../../catalog/records/version.ts';
 import type { BlockToWrite } from '../../replica/block-store.ts';
+import { minFileRangeBytes } from '../../replica/piece.ts';
 import { sealAt } from '../../volume/stored-form.ts';
 import type { ObjectContext } from '../context.ts';
 import { parityIn } from '../fill/block-space.ts';
@@ -21,7 +22,6 @@ import type { BodyEnd, Filled, Filler, FillRule } from '../fill/contract.ts';
 import type { WithStandby } from '../standby-transfer.ts';
 import type { AnyBody, PartPlace } from '../store.ts';
 import { BlockReservations, type ReservedBlock } from './block-reservations.ts';
-import { minFileRangeBytes } from './block-sizes.ts';
 import { ManifestBuilder } from './manifest.ts';
 import type { WriteSession } from './write-session.ts';
 

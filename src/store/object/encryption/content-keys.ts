@@ -2,6 +2,7 @@
  * Each encrypted object has a random *content key*. Its record stores that key wrapped by another one, which comes from
  * the key ring, from the key service, or with SSE-C from the client. See docs/design/access.md.
  */
+
 import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { utf8 } from '../../../base/bytes.ts';
@@ -14,7 +15,13 @@ import type { BucketRecord } from '../../catalog/records/bucket.ts';
 import type { EncryptionRecord } from '../../catalog/records/encryption.ts';
 import { recordKeyUse } from '../../catalog/used-keys.ts';
 import type { ObjectContext } from '../context.ts';
-import { type CustomerKey, type EncryptionInfo, type EncryptionRequest, encryptionInfo } from './encryption.ts';
+import {
+  type CustomerKey,
+  type EncryptionInfo,
+  type EncryptionRequest,
+  encryptionInfo,
+  requireCustomerKey,
+} from './encryption.ts';
 
 type KeyContext = Pick<ObjectContext, 'kv' | 'random' | 'keys'>;
 
@@ -110,17 +117,6 @@ export function openUploadKey(
     const message = 'The provided encryption parameters did not match the ones used originally.';
     throw new CopysetError('request.invalid', message, { details: { what: 'customer-key' } });
   });
-}
-
-/** Throws unless the client has sent a key exactly if the object needs one. */
-export function requireCustomerKey(encryption: EncryptionInfo | undefined, { customerKey }: CustomerKey): void {
-  const isNeeded = encryption?.kind === 'sse-c';
-  if (isNeeded === (customerKey !== undefined)) return;
-  const message = isNeeded
-    ? 'The object was stored using a form of Server Side Encryption. The correct parameters must be provided to ' +
-      'retrieve the object.'
-    : 'The encryption parameters are not applicable to this object.';
-  throw new CopysetError('request.invalid', message, { details: { what: 'customer-key' } });
 }
 
 function findWrappingKey({ keys }: Pick<KeyContext, 'keys'>, record: EncryptionRecord, options: CallOptions) {

@@ -1,4 +1,5 @@
 /** What callers of the object API say and learn about encryption. */
+import { CopysetError } from '../../../base/errors.ts';
 import type { BucketEncryption, EncryptionRecord } from '../../catalog/records/encryption.ts';
 
 export type { BucketEncryption };
@@ -21,4 +22,15 @@ export function encryptionInfo(record: EncryptionInfo | undefined): EncryptionIn
 /** As in S3, the ETag is not an MD5 with SSE-KMS and SSE-C, because an MD5 would confirm a guess of the content. */
 export function hidesMd5(encryption: EncryptionInfo | undefined): boolean {
   return encryption !== undefined && encryption.kind !== 'sse-s3';
+}
+
+/** Throws unless the client has sent a key exactly if the object needs one. */
+export function requireCustomerKey(encryption: EncryptionInfo | undefined, { customerKey }: CustomerKey): void {
+  const isNeeded = encryption?.kind === 'sse-c';
+  if (isNeeded === (customerKey !== undefined)) return;
+  const message = isNeeded
+    ? 'The object was stored using a form of Server Side Encryption. The correct parameters must be provided to ' +
+      'retrieve the object.'
+    : 'The encryption parameters are not applicable to this object.';
+  throw new CopysetError('request.invalid', message, { details: { what: 'customer-key' } });
 }

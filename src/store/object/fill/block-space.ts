@@ -13,12 +13,6 @@ import { parityMemoryBytes } from '../../replica/coded/parity.ts';
 /** Sending a smaller block in a message is cheaper than sharing its memory. */
 export const minSharedBytes = 64 * KiB;
 
-export type BlockSpace = {
-  readonly maxBytes: number;
-  /** Undefined for a small block, for which the filler allocates ordinary memory. */
-  readonly memory: Uint8Array | undefined;
-};
-
 /** The parity of a small block is left to `BlockStore.write`, so that a stalled upload reserves none. */
 export function includesParity(classId: ClassId, blockBytes: number): boolean {
   return blockBytes >= minSharedBytes && isCodedClass(classId);

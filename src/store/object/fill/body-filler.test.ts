@@ -13,13 +13,13 @@ import { pick, seededRandom } from '../../../base/random.ts';
 import { runForTeam } from '../../../base/teams/current-team.ts';
 import { threadTimeOf } from '../../../base/teams/thread-time.ts';
 import { KiB } from '../../../base/units.ts';
+import { blockEnd, type Sections, sectionsOf } from '../../../contracts/checkpoints/safetensors/boundaries.ts';
+import { headerBytesOf, parseHeader } from '../../../contracts/checkpoints/safetensors/safetensors.ts';
 import { type ChecksumKind, checksumKinds, startChecksum } from '../../../contracts/s3/checksum.ts';
 import { nameBlock } from '../../../contracts/storage/block-name.ts';
 import { writeContent } from '../content/write-content.ts';
 import { withSession } from '../objects.ts';
 import type { Body } from '../store.ts';
-import { blockEnd, type Sections, sectionsOf } from '../tensors/boundaries.ts';
-import { headerBytesOf, parseHeader } from '../tensors/safetensors.ts';
 import { BodyFiller } from './body-filler.ts';
 
 const random = seededRandom(1);

@@ -11,13 +11,13 @@ import { ChunkEncryptor } from '../../../base/encryption/chunks.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
 import { type ByteSink, type ByteSource, byteSourceOf } from '../../../base/streams/byte-source.ts';
+import { HeaderWatcher } from '../../../contracts/checkpoints/safetensors/header-watcher.ts';
 import { computeParity } from '../../replica/coded/parity.ts';
 import type { Body } from '../store.ts';
-import { HeaderWatcher } from '../tensors/header-watcher.ts';
 import { BlockEncryptor } from './block-encryptor.ts';
-import { type BlockSpace, includesParity, parityIn } from './block-space.ts';
+import { includesParity, parityIn } from './block-space.ts';
 import { BodyDigests } from './body-digests.ts';
-import type { Filled, FilledBlock, Filler, FillListener, FillRule } from './contract.ts';
+import type { BlockSpace, Filled, FilledBlock, Filler, FillListener, FillRule } from './contract.ts';
 import { OpenBlock, sliceBytes } from './open-block.ts';
 import { stalledBytes, type WatchedUpload, watchUpload } from './slow-uploads.ts';
 

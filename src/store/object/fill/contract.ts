@@ -5,11 +5,10 @@
  */
 
 import type { ChunkStream } from '../../../base/encryption/chunks.ts';
+import type { Sections } from '../../../contracts/checkpoints/safetensors/boundaries.ts';
 import type { ObjectChecksum } from '../../../contracts/s3/checksum.ts';
 import type { ClassId } from '../../../contracts/storage/block-address.ts';
 import type { BlockName } from '../../../contracts/storage/block-name.ts';
-import type { Sections } from '../tensors/boundaries.ts';
-import type { BlockSpace } from './block-space.ts';
 
 export type FillRule = {
   readonly classId: ClassId;
@@ -79,3 +78,9 @@ export type Filler = {
 
 /** A body that arrives in another thread. */
 export type RemoteBody = { readonly declaredBytes: number | undefined; startFiller(rule: FillRule): Filler };
+
+export type BlockSpace = {
+  readonly maxBytes: number;
+  /** Undefined for a small block, for which the filler allocates ordinary memory. */
+  readonly memory: Uint8Array | undefined;
+};

@@ -5,8 +5,7 @@ import { blake3 } from '../../../base/hash/hash.ts';
 import type { Hasher } from '../../../base/hash/hasher.ts';
 import { nameBlock, nameOfDigest } from '../../../contracts/storage/block-name.ts';
 import { checksumTable, chunkBytes, tableBytesOf } from '../../volume/stored-form.ts';
-import type { BlockSpace } from './block-space.ts';
-import type { FilledBlock } from './contract.ts';
+import type { BlockSpace, FilledBlock } from './contract.ts';
 
 /** All hashes run over this many bytes in turn, which then are still in the processor's cache. */
 export const sliceBytes = 4 * chunkBytes;

@@ -3,8 +3,8 @@ import { bodyOf } from '../../../../test/support/bodies.ts';
 import { putVersions } from '../../../../test/support/many-records.ts';
 import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
+import { chargingKeys } from '../../../api/s3/charge-keys.ts';
 import { createObjectStore } from '../object-store.ts';
-import { chargingKeys } from './charge-keys.ts';
 
 const requester = { team: 'user:a', key: 'a', address: '', limits: { requests: 1, writeBytes: 1000 } };
 

@@ -4,7 +4,7 @@ import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
-import { maxSliceBytes, minSliceBytes } from '../content/block-sizes.ts';
+import { maxSliceBytes, minSliceBytes } from '../../replica/piece.ts';
 import { checkEveryMs } from './lend-pieces.ts';
 
 /** The lender's checks run only when the test says so. An early one would recall a piece before its first slice. */

@@ -7,13 +7,21 @@
  *   scarce, it loses them, even during a write that may never end. It continues with one small range at a time, whose
  *   size doubles for as long as the client keeps up.
  */
+
 import { assert } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { noPermit, type Permit } from '../../../base/async/semaphore.ts';
-import { storedChunkBytes } from '../../../base/encryption/chunks.ts';
 import { KiB } from '../../../base/units.ts';
-import { lengthOf, type Outcome, type Piece, type PieceOptions } from '../../replica/piece.ts';
-import { maxSliceBytes, minSliceBytes, smallRangeBytes } from '../content/block-sizes.ts';
+import {
+  costOfSlice,
+  lengthOf,
+  maxSliceBytes,
+  minSliceBytes,
+  type Outcome,
+  type Piece,
+  type PieceOptions,
+  smallRangeBytes,
+} from '../../replica/piece.ts';
 import type { FetchedPiece, Window } from '../content/read-content.ts';
 import type { ObjectContext } from '../context.ts';
 
@@ -46,11 +54,6 @@ export function lendPieces(
   options: LendOptions,
 ): AsyncGenerator<Piece> {
   return new Lender(context, window, options).run(read);
-}
-
-/** A slice exists as plaintext and as TLS records. Decryption can add a chunk to it, and keeps a part of the next. */
-export function costOfSlice(bytes: number, { isEncrypted }: Pick<LendOptions, 'isEncrypted'>): number {
-  return 2 * bytes + (isEncrypted ? 2 * Math.min(storedChunkBytes, bytes) : 0);
 }
 
 class Lender {

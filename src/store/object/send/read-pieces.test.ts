@@ -13,7 +13,7 @@ import type { PooledBuffer } from '../../../base/streams/byte-source.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { scanRepairQueue } from '../../catalog/repair-queue.ts';
 import type { FilePiece } from '../../replica/piece.ts';
-import { maxSliceBytes, minSliceBytes } from '../content/block-sizes.ts';
+import { maxSliceBytes, minSliceBytes } from '../../replica/piece.ts';
 
 const blockBytes = 8 * maxSliceBytes;
 const buffers = 16;

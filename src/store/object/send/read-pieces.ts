@@ -16,11 +16,11 @@ import {
   type FilePiece,
   type InFile,
   lengthOf,
+  maxSliceBytes,
   type Outcome,
   type Piece,
   readVerified,
 } from '../../replica/piece.ts';
-import { maxSliceBytes } from '../content/block-sizes.ts';
 import type { ObjectBody } from '../store.ts';
 import { Decryptor } from './decryptor.ts';
 import { takeScratch } from './scratch.ts';

@@ -11,10 +11,11 @@ import { CopysetError, fromWire, toCopysetError } from '../../../base/errors.ts'
 import { hold } from '../../../base/memory/block-memory.ts';
 import { MiB } from '../../../base/units.ts';
 import { handshakeTimeoutMs, type SocketTiming } from '../framed-socket.ts';
+import type { SmallFrame } from '../frames.ts';
 import { type BodySink, type Frame, maxInlineBytes, violation } from '../frames.ts';
 import { type Arrival, noteArrivalChecksums } from './arrival-checksums.ts';
 import type { BlockThreads } from './block-threads.ts';
-import type { Command, Opening, Report, SmallFrame } from './messages.ts';
+import type { Command, Opening, Report } from './messages.ts';
 
 /** The thread gets no further frame while it has this much. The other frames wait here, and can be withdrawn. */
 const maxHandedBytes = 4 * MiB;

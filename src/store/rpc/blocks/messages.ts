@@ -2,9 +2,10 @@
  * The messages between the main thread and the thread that has the socket of a block connection. A frame costs two of
  * them at its sender (`send`, `sent`) and three at its receiver (`head`, `receive`, `received`), whatever its size.
  */
+
 import type { Socket } from 'node:net';
 import type { WireError } from '../../../base/errors.ts';
-import type { BodySink, Frame, FrameHead } from '../frames.ts';
+import type { BodySink, Frame, FrameHead, SmallFrame } from '../frames.ts';
 import type { RpcAddress } from '../rpc.ts';
 import type { Arrival } from './arrival-checksums.ts';
 
@@ -26,9 +27,6 @@ export type Opening = {
    */
   readonly maxUnansweredFrames?: number | undefined;
 };
-
-/** A frame of at most `maxInlineBytes`, which only a connection between sites carries. */
-export type SmallFrame = Omit<FrameHead, 'bodyBytes'> & { readonly body: Uint8Array };
 
 export type Destination = Pick<BodySink, 'into' | 'chunksFrom' | 'computesName'>;
 

@@ -5,11 +5,11 @@
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
+import { checkBucketName, refuseReservedName } from '../../../../contracts/s3/names.ts';
 import { type BucketId, newId } from '../../../../contracts/storage/ids.ts';
 import { storedAs } from '../../../../store/catalog/bucket-travel.ts';
 import { type BucketRecord, lastingIdOf } from '../../../../store/catalog/records/bucket.ts';
 import { settingsUnder } from '../../../../store/catalog/saved-settings.ts';
-import { checkBucketName, refuseReservedName } from '../../../../store/object/names.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { createBucket } from '../../roles/names/create-bucket.ts';
 import type { NameDependencies } from '../../roles/names/partner.ts';

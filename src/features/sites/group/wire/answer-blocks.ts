@@ -15,7 +15,7 @@ import { runForTeam } from '../../../../base/teams/current-team.ts';
 import { MiB } from '../../../../base/units.ts';
 import { BlockConnection } from '../../../../store/rpc/blocks/block-connection.ts';
 import { BlockThreads } from '../../../../store/rpc/blocks/block-threads.ts';
-import type { SmallFrame } from '../../../../store/rpc/blocks/messages.ts';
+import type { SmallFrame } from '../../../../store/rpc/frames.ts';
 import { encodeFrame, type Frame, frameKinds, violation } from '../../../../store/rpc/frames.ts';
 import { type BlockMethod, maxEdgeRequestBytes } from '../../peers.ts';
 import {

@@ -6,7 +6,7 @@ import { CopysetError } from '../../../../base/errors.ts';
 import { type BlockMemory, give } from '../../../../base/memory/block-memory.ts';
 import { BlockConnection, type BlockHead } from '../../../../store/rpc/blocks/block-connection.ts';
 import type { BlockThreads } from '../../../../store/rpc/blocks/block-threads.ts';
-import type { SmallFrame } from '../../../../store/rpc/blocks/messages.ts';
+import type { SmallFrame } from '../../../../store/rpc/frames.ts';
 import { type BodySink, frameKinds, violation } from '../../../../store/rpc/frames.ts';
 import type { BlockCallOptions } from '../../peers.ts';
 import { blockSecretOf, callsPerConnection, encodeBlockCall, maxUnansweredFrames, ticketOf } from './block-protocol.ts';

@@ -5,6 +5,7 @@
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
+import { checkBucketName } from '../../../../contracts/s3/names.ts';
 import { newId } from '../../../../contracts/storage/ids.ts';
 import { planRemovedBucket } from '../../../../store/catalog/bucket-count.ts';
 import { addBucket } from '../../../../store/catalog/buckets.ts';
@@ -22,7 +23,6 @@ import {
 import type { LogPosition } from '../../../../store/catalog/records/log-position.ts';
 import { isUnsettled, type ReplicatedBucket, unsettled } from '../../../../store/catalog/replicated.ts';
 import { absent, transact, unchanged } from '../../../../store/catalog/stored.ts';
-import { checkBucketName } from '../../../../store/object/names.ts';
 import { answering, ask, type PeerMethod } from '../../peers.ts';
 import { onlyRoles } from '../../protocol/core/roles.ts';
 import type { SiteParts } from '../../protocol/parts.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { type Viewer, visibleReply } from '../../../api/admin/object-names.ts';
-import { withIssues } from '../../../contracts/admin/causes.ts';
+import { type Viewer, visibleReply } from '../../api/admin/object-names.ts';
+import { withIssues } from './causes.ts';
 import { jobIssues } from './failing-jobs.ts';
 
 test('a restricted viewer sees only the name of a failing job and its code', async () => {

@@ -1,10 +1,10 @@
 /** A request that lists or deletes many keys costs more than others, so it counts as several requests. */
 
-import { isCopysetError } from '../../../base/errors.ts';
-import type { Membership } from '../../../base/teams/team.ts';
-import type { Wrapper } from '../../../base/wrapper.ts';
-import type { ObjectStore } from '../store.ts';
-import type { LimitCalls } from './contract.ts';
+import { isCopysetError } from '../../base/errors.ts';
+import type { Membership } from '../../base/teams/team.ts';
+import type { Wrapper } from '../../base/wrapper.ts';
+import type { LimitCalls } from '../../store/object/limits/contract.ts';
+import type { ObjectStore } from '../../store/object/store.ts';
 
 const keysPerRequest = 100;
 /** A delete marker or an old version that a listing passes over is read, but not sent. */

@@ -1,7 +1,7 @@
 /** The access key of an edge. It is derived from the edge's token, and is not one of the store's access keys. */
 import { deriveKey } from '../../base/encryption/cipher.ts';
 import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
-import { type AccessKey, type Identity, userArn } from './credentials.ts';
+import { type AccessKey, type Identity, userArn } from '../../store/access/credentials.ts';
 
 export type EdgeSecret = { readonly id: string; readonly name: string; readonly secret: string };
 
@@ -9,11 +9,6 @@ export type EdgeSecret = { readonly id: string; readonly name: string; readonly 
 export function readerKeyOf({ id, secret }: EdgeSecret): AccessKey {
   const secretAccessKey = Buffer.from(deriveKey(secret, 'copyset edge reader v1')).toString('hex', 0, 20);
   return { accessKeyId: `EDGE${id.toUpperCase()}`, secretAccessKey };
-}
-
-/** Returns undefined for any other access key than that of an edge. */
-export function edgeOfKey(accessKeyId: string): string | undefined {
-  return /^EDGE([0-9A-F]{16})$/.exec(accessKeyId)?.[1]?.toLowerCase();
 }
 
 const reads = ['s3:GetObject*', 's3:ListBucket', 's3:ListBucketVersions', 's3:ListAllMyBuckets'];

@@ -1,7 +1,7 @@
 /** Describes the background jobs that keep failing or make no progress, for the `status` of a site or an edge. */
 
-import type { FailingJob } from '../../../base/jobs/runner.ts';
-import { type Issue, issue } from '../../../contracts/admin/issues.ts';
+import type { FailingJob } from '../../base/jobs/runner.ts';
+import { type Issue, issue } from './issues.ts';
 
 /** One cause can make every job of every node fail. The metrics also have the jobs that `status` leaves out. */
 export const maxListedJobs = 10;

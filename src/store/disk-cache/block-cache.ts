@@ -17,19 +17,19 @@ import type { BlockAddress } from '../../contracts/storage/block-address.ts';
 import { type BlockName, parseBlockName } from '../../contracts/storage/block-name.ts';
 import type { ByteRange } from '../../contracts/storage/byte-range.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
-import type { Disk, DiskFile } from '../../store/disk/disk.ts';
-import { readWholeFile, replaceFile } from '../../store/disk/whole-file.ts';
-import type { FileRangeOptions } from '../../store/replica/block-store.ts';
-import { describeCopy, placeMarker, type VerifiedPlaces } from '../../store/replica/cached-copies.ts';
-import type { FilePiece, PieceOptions } from '../../store/replica/piece.ts';
-import { OpenSegments } from '../../store/volume/file/open-segments.ts';
+import type { Disk, DiskFile } from '../disk/disk.ts';
+import { readWholeFile, replaceFile } from '../disk/whole-file.ts';
+import type { FileRangeOptions } from '../replica/block-store.ts';
+import { describeCopy, placeMarker, VerifiedPlaces } from '../replica/cached-copies.ts';
+import type { FilePiece, PieceOptions } from '../replica/piece.ts';
+import { OpenSegments } from '../volume/file/open-segments.ts';
 import {
   type BlockSource,
   loadBlockRange,
   RecentChecksums,
   readBlockRange,
   readWholeBlock,
-} from '../../store/volume/read-block.ts';
+} from '../volume/read-block.ts';
 import {
   chunkRange,
   payloadSpan,
@@ -37,7 +37,7 @@ import {
   sealAt,
   storedBytesOf,
   toStoredForm,
-} from '../../store/volume/stored-form.ts';
+} from '../volume/stored-form.ts';
 import { EvictionOrder } from './eviction-order.ts';
 
 export type BlockCacheOptions = {
@@ -46,7 +46,8 @@ export type BlockCacheOptions = {
   readonly budgetBytes: number;
   readonly maxBlocks?: number;
   readonly memory: BlockMemory;
-  readonly verified: VerifiedPlaces;
+  /** How long verified data is sent without another check. */
+  readonly verifiedForMs: number;
   readonly log: Log;
 };
 
@@ -86,6 +87,7 @@ export class BlockCache {
   /** It is called when a block has been stored or removed. */
   onChange: (name: BlockName) => void = () => undefined;
   readonly #options: BlockCacheOptions;
+  readonly #verified: VerifiedPlaces;
   /** The blocks that are not pinned, with the most recently used one last. */
   readonly #evictable = new EvictionOrder<CachedBlock>();
   readonly #kept = new Map<BlockName, CachedBlock>();
@@ -102,6 +104,7 @@ export class BlockCache {
 
   private constructor(options: BlockCacheOptions) {
     this.#options = options;
+    this.#verified = new VerifiedPlaces({ clock: options.clock, lifetimeMs: options.verifiedForMs });
     this.#files = new OpenSegments(options.disk, maxOpenFiles, (path) => path);
   }
 
@@ -249,7 +252,7 @@ export class BlockCache {
     const address = addressOf(name);
     return this.#withFile(name, { signal }, async () => {
       if (range === undefined) return await readWholeBlock(this.#source, address, { signal });
-      const mark = placeMarker(this.#options.verified, this.#source, address);
+      const mark = placeMarker(this.#verified, this.#source, address);
       const options = { signal, payloadBytes: range.of, checksums: this.#checksums };
       const bytes = await readBlockRange(this.#source, address, range, options);
       mark(range);
@@ -262,7 +265,7 @@ export class BlockCache {
     const address = addressOf(name);
     const placeNow = () => this.#source.pageCache?.placeOf(address);
     const place = placeNow();
-    if (place !== undefined && this.#options.verified.covers(volumeId + place, chunkRange(range))) {
+    if (place !== undefined && this.#verified.covers(volumeId + place, chunkRange(range))) {
       const bytes = await this.#withFile(name, options, () => this.#source.read(address, payloadSpan(range), options));
       // The place changes if pages had to come from the disk again, and those are not verified.
       if (bytes === undefined || placeNow() === place) return bytes;
@@ -286,7 +289,8 @@ export class BlockCache {
 
   /** See `BlockStore.fileRange`. */
   fileRange(name: BlockName, range: ByteRange, options: FileRangeOptions = {}): FilePiece | undefined {
-    const { clock, verified } = this.#options;
+    const { clock } = this.#options;
+    const verified = this.#verified;
     const block = this.#find(name);
     const onBadCopy = (_id: VolumeId, _address: BlockAddress, error: CopysetError) => {
       if (this.#find(name) === block) void this.#discard(name, error);

@@ -6,8 +6,8 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { PooledBuffer } from '../../base/streams/byte-source.ts';
 import type { BucketIds } from '../../contracts/storage/ids.ts';
-import type { ReadPlan } from './read-plan.ts';
-import type { GetOptions, ObjectReader } from './store.ts';
+import type { ReadPlan } from '../../store/object/read-plan.ts';
+import type { GetOptions, ObjectReader } from '../../store/object/store.ts';
 
 export type ForwardedRequest = {
   /** The site at the other end: the home if the request is sent, and the replica if it is received. */

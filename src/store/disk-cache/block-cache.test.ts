@@ -10,11 +10,10 @@ import { FaultSchedule } from '../../base/fault-schedule.ts';
 import { BlockMemory, give } from '../../base/memory/block-memory.ts';
 import { createLog } from '../../base/observe/log.ts';
 import { type BlockName, nameBlock } from '../../contracts/storage/block-name.ts';
-import type { Disk } from '../../store/disk/disk.ts';
-import { withDiskFaults } from '../../store/disk/faults/faulty-disk.ts';
-import { MemoryDisk } from '../../store/disk/memory/memory-disk.ts';
-import { openOsDisk } from '../../store/disk/os/os-disk.ts';
-import { VerifiedPlaces } from '../../store/replica/cached-copies.ts';
+import type { Disk } from '../disk/disk.ts';
+import { withDiskFaults } from '../disk/faults/faulty-disk.ts';
+import { MemoryDisk } from '../disk/memory/memory-disk.ts';
+import { openOsDisk } from '../disk/os/os-disk.ts';
 import { BlockCache, spaceFor } from './block-cache.ts';
 
 const bytes = 100_000;
@@ -27,7 +26,7 @@ function open(disk: Disk, blocks: number, clock = systemClock, maxBlocks = 100):
   const log = createLog({ level: 'error', clock, write: () => undefined });
   const deps = {
     memory: new BlockMemory({ budgetBytes: 0 }),
-    verified: new VerifiedPlaces({ clock, lifetimeMs: 60_000 }),
+    verifiedForMs: 60_000,
   };
   return BlockCache.open({ ...deps, disk, clock, log, maxBlocks, budgetBytes: blocks * spaceFor(bytes) });
 }
