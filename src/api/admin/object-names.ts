@@ -1,7 +1,6 @@
 /** Keeps the admin API from showing a caller more names of objects than the S3 API would. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { Finding, JobKind, JobProgress } from '../../base/jobs/job-progress.ts';
 import type { AdminCall } from '../../contracts/admin/caller.ts';
@@ -114,7 +113,7 @@ const jobsWithoutObjects: readonly JobKind[] = ['scrub', 'journal-scrub', 'catal
  */
 function withoutNamesInTexts(reply: unknown, ask: MayList): Promise<unknown> {
   const answers = new Map<string, ReturnType<MayList>>();
-  return hideInValue(reply, (bucket) => getOrCreate(answers, bucket, () => ask(bucket)));
+  return hideInValue(reply, (bucket) => answers.getOrInsertComputed(bucket, () => ask(bucket)));
 }
 
 async function hideInValue(value: unknown, mayList: MayList): Promise<unknown> {

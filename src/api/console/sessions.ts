@@ -12,7 +12,6 @@ import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { settlesWithin } from '../../base/clock.ts';
 import { BoundedMap } from '../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { assignRequestTo } from '../../base/teams/current-team.ts';
 import { StepBudget } from '../../contracts/policy/step-budget.ts';
@@ -89,7 +88,7 @@ export class Sessions {
     const { accessKeyId: id } = credentials;
     this.#unchecked.delete(id);
     const record = () => this.#recordEnd(visit, credentials, onEnded).finally(() => this.#ending.delete(id));
-    const ending = getOrCreate(this.#ending, id, record);
+    const ending = this.#ending.getOrInsertComputed(id, record);
     if (await settlesWithin(ending, signOutMs, { clock: this.#deps.clock })) return await ending;
     throw unrecorded('this node goes on trying; if it stops first, a copy of the cookie stays valid');
   }

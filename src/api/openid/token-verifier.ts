@@ -2,7 +2,6 @@
 import { createLocalJWKSet, decodeJwt, decodeProtectedHeader, errors, type JWTVerifyGetKey, jwtVerify } from 'jose';
 import type { Clock } from '../../base/clock.ts';
 import { BoundedMap } from '../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { RoleTrust } from '../../contracts/admin/role-service.ts';
 import { clusterKeys, discoveredKeys, type IssuerKeys } from './issuer-keys.ts';
@@ -69,7 +68,7 @@ export class TokenVerifier {
       return { ...payload, sub: payload.sub };
     };
     if (jwks !== undefined) return await check(createLocalJWKSet(JSON.parse(jwks)));
-    const keys = getOrCreate(this.#issuers, `${issuer} ${ca}`, () => this.#keysOf(issuer, ca));
+    const keys = this.#issuers.getOrInsertComputed(`${issuer} ${ca}`, () => this.#keysOf(issuer, ca));
     try {
       return await check(await keys.current());
     } catch (error) {

@@ -3,7 +3,7 @@
  * condition context keys", AWS IAM User Guide; "Amazon S3 Signature Version 4 Authentication Specific Policy Keys".
  */
 
-import { getOrCreate, memoize } from '../../base/collections/memoize.ts';
+import { memoize } from '../../base/collections/memoize.ts';
 import { plainAddress } from '../../base/net/ip-range.ts';
 import { type ConditionValues, type RequestContext, type SenderKey, unread } from '../../contracts/policy/action.ts';
 import type { StepBudget } from '../../contracts/policy/step-budget.ts';
@@ -28,7 +28,8 @@ export type Sender = Authenticated & {
  */
 export function contextOf(sender: Sender, values: ConditionValues, awaitsBody = false): RequestContext {
   const read: RequestContext = (key) => {
-    if (isSenderKey(key)) return getOrCreate(valuesOf(sender), key, () => ({ value: readers[key](sender) })).value;
+    if (isSenderKey(key))
+      return valuesOf(sender).getOrInsertComputed(key, () => ({ value: readers[key](sender) })).value;
     if (awaitsBody && (isTagKey(key) ? !isExistingTagKey(key) : key.startsWith('s3:object-lock-'))) return unread;
     return isTagKey(key) ? tagValue(key, values) : values[key];
   };

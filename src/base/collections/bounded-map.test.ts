@@ -14,3 +14,10 @@ test('setting a key again evicts nothing, and makes its entry the newest', () =>
   expect([...map.values()]).toEqual([2, 3]);
   expect([...map.set('c', 4).keys()]).toEqual(['a', 'c']);
 });
+
+test('inserting a missing key evicts too', () => {
+  const map = fullMap();
+  expect([map.getOrInsertComputed('b', () => 9), map.getOrInsertComputed('c', () => 3)]).toEqual([2, 3]);
+  expect(map.getOrInsert('d', 4)).toBe(4);
+  expect([...map.keys()]).toEqual(['c', 'd']);
+});

@@ -16,4 +16,16 @@ export class BoundedMap<K, V> extends Map<K, V> {
     if (this.size > this.#capacity) this.delete(this.keys().next().value as K);
     return this;
   }
+
+  // These two methods of `Map` do not call `set`, so they would exceed the capacity.
+  override getOrInsert(key: K, value: V): V {
+    return this.getOrInsertComputed(key, () => value);
+  }
+
+  override getOrInsertComputed(key: K, create: (key: K) => V): V {
+    if (this.has(key)) return this.get(key) as V;
+    const value = create(key);
+    this.set(key, value);
+    return value;
+  }
 }

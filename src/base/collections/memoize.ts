@@ -35,12 +35,3 @@ export function once<T>(work: () => Promise<T>): () => Promise<T> {
     return result;
   };
 }
-
-/** Returns the map's value for the key. If the key is missing, creates a value and adds it to the map. */
-export function getOrCreate<K, V>(map: Map<K, V>, key: K, create: () => NoInfer<V>): V {
-  const known = map.get(key);
-  if (known !== undefined) return known;
-  const created = create();
-  map.set(key, created);
-  return created;
-}

@@ -3,7 +3,7 @@
  * further node, another site or a restored store needs. The ring follows changes of that file without a restart.
  */
 import type { Clock } from '../clock.ts';
-import { getOrCreate, memoize } from '../collections/memoize.ts';
+import { memoize } from '../collections/memoize.ts';
 import { CopysetError, toCopysetError } from '../errors.ts';
 import { cmd } from '../shell.ts';
 import { deriveKey } from './cipher.ts';
@@ -62,5 +62,5 @@ export class KeyRing implements KeySource {
 const derivedFrom = memoize<MasterKey, Map<string, Uint8Array>>(() => new Map());
 
 function keyOf(master: MasterKey, name: string): Uint8Array {
-  return getOrCreate(derivedFrom(master), name, () => deriveKey(master.secret, `copyset key ring v1 ${name}`));
+  return derivedFrom(master).getOrInsertComputed(name, () => deriveKey(master.secret, `copyset key ring v1 ${name}`));
 }

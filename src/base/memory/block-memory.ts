@@ -14,7 +14,6 @@
 
 import { assert } from '../assert.ts';
 import { alignUp, copyInto, copyOf } from '../bytes.ts';
-import { getOrCreate } from '../collections/memoize.ts';
 import { libc, pageBytes } from '../os/libc.ts';
 import { allocateAlignedShared } from './aligned-memory.ts';
 
@@ -185,7 +184,7 @@ export class BlockMemory {
     libc.discard(pages);
     // The collector tolerates garbage in proportion to the memory that it believes to be in use.
     freeMemory(ballast.buffer);
-    getOrCreate(this.#empty, pages.byteLength, () => []).push(pages);
+    this.#empty.getOrInsertComputed(pages.byteLength, () => []).push(pages);
   }
 }
 

@@ -5,7 +5,6 @@ import { lookup } from 'node:dns/promises';
 import { isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { settlesWithin, systemClock } from '../clock.ts';
-import { getOrCreate } from '../collections/memoize.ts';
 
 const wildcards: readonly string[] = ['0.0.0.0', '::'];
 
@@ -74,7 +73,7 @@ export async function resolveHost(host: string): Promise<string[]> {
         () => [],
       )
       .finally(() => lookups.delete(host));
-  const addresses = getOrCreate(lookups, host, start);
+  const addresses = lookups.getOrInsertComputed(host, start);
   return (await settlesWithin(addresses, lookupTimeoutMs, { clock: systemClock })) ? addresses : [];
 }
 

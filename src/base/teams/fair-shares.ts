@@ -12,7 +12,6 @@
  */
 
 import { assert } from '../assert.ts';
-import { getOrCreate } from '../collections/memoize.ts';
 import { networkOf } from '../net/ip-range.ts';
 import { anonymousTeam, type Membership } from './team.ts';
 
@@ -136,7 +135,7 @@ export class FairShares {
     const account = this.#open(kind, request);
     account.queue.push(request);
     account.waitingBytes += request.bytes;
-    getOrCreate(kind.waiting, account.team, () => new Set()).add(account);
+    kind.waiting.getOrInsertComputed(account.team, () => new Set()).add(account);
     this.#waiting += 1;
     return false;
   }
@@ -212,7 +211,14 @@ export class FairShares {
   #open(kind: Kind, request: ShareRequest): Account {
     const id = idOf(request);
     const team = request.requester?.team;
-    return getOrCreate(kind.accounts, id, () => ({ id, team, queue: [], usedBytes: 0, waitingBytes: 0, msPerByte: 0 }));
+    return kind.accounts.getOrInsertComputed(id, () => ({
+      id,
+      team,
+      queue: [],
+      usedBytes: 0,
+      waitingBytes: 0,
+      msPerByte: 0,
+    }));
   }
 
   #kindOf(bytes: number): Kind {

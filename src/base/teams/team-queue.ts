@@ -5,7 +5,6 @@
 
 import { abortedError, type CallOptions, throwIfAborted } from '../async/abort.ts';
 import type { Permit } from '../async/semaphore.ts';
-import { getOrCreate } from '../collections/memoize.ts';
 
 type Condition = (team: string, amount: number) => boolean;
 type Waiter = { readonly team: string; readonly amount: number; readonly grant: () => void };
@@ -83,7 +82,7 @@ export class TeamQueue {
       resolve();
     };
     const waiter = { team, amount, grant };
-    getOrCreate(this.#waiters, team, () => new Set()).add(waiter);
+    this.#waiters.getOrInsertComputed(team, () => new Set()).add(waiter);
     signal?.addEventListener('abort', onAbort, { once: true });
     this.serve();
     await promise;

@@ -8,7 +8,7 @@
  * step. Steps run one after the other at the end of a turn, and the team that has recently used least goes next.
  */
 import { afterTurn, type Clock, isRealTime, systemClock } from '../clock.ts';
-import { getOrCreate, memoize } from '../collections/memoize.ts';
+import { memoize } from '../collections/memoize.ts';
 import { perThread } from '../collections/per-thread.ts';
 import { currentParty, isUrgentWork, serverTeam, unidentified, unverified } from './current-team.ts';
 
@@ -184,7 +184,7 @@ class ThreadTime {
   }
 
   #accountOf(team: string): Account {
-    return getOrCreate(this.#accounts, team, () => {
+    return this.#accounts.getOrInsertComputed(team, () => {
       this.#hasNewTeam = true;
       return new Account(team);
     });

@@ -3,7 +3,7 @@
  * s3:DeleteObject on the bucket instead of its objects. Source: "Actions, resources, and condition keys for Amazon S3",
  * AWS Service Authorization Reference.
  */
-import { getOrCreate, memoize } from '../../base/collections/memoize.ts';
+import { memoize } from '../../base/collections/memoize.ts';
 import { type ContextKey, emptyContext } from './action.ts';
 import type { Condition } from './conditions.ts';
 import { isExistingTagKey, seesExistingTags } from './tag-keys.ts';
@@ -23,7 +23,7 @@ const fitsOf = memoize<Scope, Map<string, Fit>>(() => new Map());
 /** Returns why none of the actions fits the statement, or undefined if one does. */
 export function findMisfit(actions: readonly string[], scope: Scope, bucket: string): string | undefined {
   const fitOf = (action: string) =>
-    getOrCreate(fitsOf(scope), action, () => ({
+    fitsOf(scope).getOrInsertComputed(action, () => ({
       hasResource: fitsResources(action, scope, bucket),
       unfitCondition: findUnfitCondition(action, scope.conditions),
     }));

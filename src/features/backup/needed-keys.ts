@@ -5,7 +5,6 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { keyNameOf } from '../../base/encryption/key-source.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { describeKeys, isMasterKey } from '../../contracts/admin/backup-service.ts';
@@ -66,7 +65,7 @@ export class KeyCheck {
   async findMissing({ encryption }: Pick<VersionRecord, 'encryption'>): Promise<string | undefined> {
     const key = keyOf(encryption);
     if (key === undefined) return undefined;
-    await getOrCreate(this.#tried, key, () => this.#try(key, encryption));
+    await this.#tried.getOrInsertComputed(key, () => this.#try(key, encryption));
     return this.missing.has(key) ? key : undefined;
   }
 

@@ -6,7 +6,6 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { Steps } from '../../base/async/steps.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { MiB } from '../../base/units.ts';
 import type { BlockName } from '../../contracts/storage/block-name.ts';
@@ -169,7 +168,7 @@ async function checkKeys(records: Records, { keys, signal }: VerifyOptions) {
     const version = keyUseDecoder.decode(value);
     const key = keyOf(version.encryption);
     if (key === undefined) continue;
-    const use = getOrCreate(uses, key, () => ({ oldest: version, count: 0 }));
+    const use = uses.getOrInsertComputed(key, () => ({ oldest: version, count: 0 }));
     use.count += 1;
     if (version.stamp < use.oldest.stamp) use.oldest = version;
   }

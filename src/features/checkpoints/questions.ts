@@ -1,7 +1,6 @@
 /** Implements the contract `Checkpoints`. latest.ts, judge.ts and commit.ts make the decisions. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
 import type {
@@ -62,7 +61,7 @@ export function checkpointCalls(context: ObjectContext): Checkpoints {
     latestCheckpoint: async (name, folder, options = {}) => {
       requireFolder(folder);
       const key = `${name}/${folder}`;
-      const group = getOrCreate(waiting, key, (): { answer?: LatestCheckpoint } => ({}));
+      const group = waiting.getOrInsertComputed(key, (): { answer?: LatestCheckpoint } => ({}));
       const close = () => waiting.get(key) === group && waiting.delete(key);
       return withPermit(others, options, async () => {
         close();

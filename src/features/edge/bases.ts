@@ -2,7 +2,6 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { BoundedMap } from '../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { moveOut } from '../../base/memory/block-memory.ts';
 import { type BlockName, hasName } from '../../contracts/storage/block-name.ts';
@@ -65,7 +64,7 @@ export class EdgeBases {
   async find({ name, bytes = 0, of }: Pick<WantedBlock, 'name' | 'bytes' | 'of'>): Promise<Base | undefined> {
     if (!this.#maySearch || of === undefined || bytes < minBlockBytes) return undefined;
     if (!this.#options.downloader.wantsDifferences) return undefined;
-    const { candidates, finder } = getOrCreate(this.#buckets, of.bucket, () => this.#openBucket(of.bucket));
+    const { candidates, finder } = this.#buckets.getOrInsertComputed(of.bucket, () => this.#openBucket(of.bucket));
     const version = await this.#awaitVersion(candidates, of).catch(throwIfBug);
     return version ? await finder.find(version, { ref: { name, bytes }, at: of.at }) : undefined;
   }
@@ -76,7 +75,7 @@ export class EdgeBases {
     const known = await candidates.read(name, { signal });
     if (known !== undefined) return known;
     const wait = () => settlesWithin(view.catchUp({ bucket: view.nameOf(name.bucket) }), viewWaitMs, { clock, signal });
-    await getOrCreate(this.#waits, idOf(name), wait);
+    await this.#waits.getOrInsertComputed(idOf(name), wait);
     return await candidates.read(name, { signal });
   }
 

@@ -12,7 +12,6 @@
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { compareBytes, equalBytes, hex, successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { type CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { BackgroundJob, JobRunner, RoundControl } from '../../base/jobs/runner.ts';
 import { MiB } from '../../base/units.ts';
@@ -187,7 +186,7 @@ export class View {
    */
   catchUp({ signal, bucket }: CallOptions & { readonly bucket?: string | undefined } = {}): Promise<void> {
     if (bucket !== undefined && !this.#state.buckets.some(({ name }) => name === bucket)) return Promise.resolve();
-    const { promise } = getOrCreate(this.#next, bucket, () => Promise.withResolvers<void>());
+    const { promise } = this.#next.getOrInsertComputed(bucket, () => Promise.withResolvers<void>());
     promise.catch(() => undefined);
     this.#job?.wake();
     return raceAbort(promise, signal);

@@ -4,7 +4,6 @@
  */
 
 import { type Computation, mapping } from '../../base/async/computation.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { KiB } from '../../base/units.ts';
 import type { StepBudget } from '../../contracts/policy/step-budget.ts';
@@ -50,7 +49,7 @@ export function* ignoredPaths(text: string, paths: readonly string[], steps: Ste
     // No rule can include a file again if one of its folders is excluded.
     for (let depth = 1; depth < names.length && !folder.isExcluded; depth++) {
       const decide = () => ({ isExcluded: isExcluded(names.slice(0, depth), true), below: new Map() });
-      folder = getOrCreate(folder.below, names[depth - 1]?.join('') ?? '', decide);
+      folder = folder.below.getOrInsertComputed(names[depth - 1]?.join('') ?? '', decide);
     }
     return folder.isExcluded || isExcluded(names, false);
   };

@@ -4,7 +4,6 @@
  */
 import { mapBounded } from '../../base/async/promises.ts';
 import { mapInSteps, Steps } from '../../base/async/steps.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { type CopysetError, throwIfBug } from '../../base/errors.ts';
 import { startHash } from '../../base/hash/hash.ts';
 import { type ByteSink, type ByteSource, byteSourceOf } from '../../base/streams/byte-source.ts';
@@ -173,7 +172,7 @@ export async function findContents(
   const steps = new Steps();
   const found = new Map<ContentQuery, Content>();
   const missing = new Map<string, ContentQuery[]>();
-  await mapInSteps(queries, (query) => getOrCreate(missing, query.sha256, () => []).push(query));
+  await mapInSteps(queries, (query) => missing.getOrInsertComputed(query.sha256, () => []).push(query));
   const look = async ([sha256, key]: readonly [string, string]) => {
     if (steps.isPauseDue()) await steps.pause(options);
     const info = await orMissing(store.head(name, key, options));

@@ -6,7 +6,6 @@ import { encryptionValues } from '../../api/s3/fields/encryption.ts';
 import { parseHubTarget, type SideCall } from '../../api/s3/hub-api.ts';
 import { HeaderFields } from '../../api/s3/request.ts';
 import type { Sender } from '../../api/s3/sender-context.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import { StepBudget } from '../../contracts/policy/step-budget.ts';
 import { anonymous } from '../../store/access/credentials.ts';
@@ -103,7 +102,7 @@ export class Permissions {
     // Conditions ask whether a request is a read, which its method does not say in this API.
     const method = methods[action];
     const withMethod = () => ({ ...this.#sender, head: { ...this.#sender.head, method } });
-    const sender = getOrCreate(this.#sendersByMethod, method, withMethod);
+    const sender = this.#sendersByMethod.getOrInsertComputed(method, withMethod);
     const allowed = await authorizer.allows(sender, permissions, options);
     const refused = permissions.filter((_, at) => !allowed[at]);
     if (action !== 's3:PutObject' || encryption?.kind === undefined) return keys[allowed.indexOf(false)];

@@ -11,7 +11,6 @@ import { writeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import type { Writable } from 'node:stream';
 import { afterTurn, type Clock, systemClock } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { type AuditEntry, type AuditLog, type AuditRoom, auditLine } from '../../base/observe/audit.ts';
 import { AuditGate } from '../../base/observe/audit-gate.ts';
 import { serverTeam } from '../../base/teams/current-team.ts';
@@ -160,7 +159,7 @@ export class LogOutput implements AuditLog {
   }
 
   #add(name: QueueName, line: string): Queue {
-    const queue = getOrCreate(this.#queues, name, (): Queue => ({ lines: [], bytes: 0 }));
+    const queue = this.#queues.getOrInsertComputed(name, (): Queue => ({ lines: [], bytes: 0 }));
     const bytes = Buffer.byteLength(line) + 1;
     queue.lines.push({ text: `${line}\n`, bytes, atMs: this.#clock.monotonicMs(), isSaved: false });
     queue.bytes += bytes;

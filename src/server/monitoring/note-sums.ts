@@ -2,7 +2,6 @@
  * Sums up floods of refusals. A *sender* is a verified team, or else an address. Each sender gets some lines in full,
  * and the rest is counted. A sender that varies its requests makes only its own sums coarser.
  */
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { type AuditEntry, boundedEntry } from '../../base/observe/audit.ts';
 
 /** These two limits apply from one `beginPeriod` to the next. */
@@ -34,7 +33,7 @@ export class NoteSums {
     const isStranger = team === undefined;
     const senders = isStranger ? this.#addresses : this.#teams;
     const name = team ?? (senders.has(entry.source) || senders.size < maxAddresses ? entry.source : various);
-    const sender = getOrCreate(senders, name, () => ({ lines: 0, sums: new Map() }));
+    const sender = senders.getOrInsertComputed(name, () => ({ lines: 0, sums: new Map() }));
     const hasLine = sender.lines < maxLinesOfSender && (!isStranger || this.#linesOfStrangers < maxLinesOfStrangers);
     if (hasLine && this.#write(entry)) {
       sender.lines += 1;

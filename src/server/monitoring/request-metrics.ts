@@ -4,7 +4,6 @@
  */
 import { readdir, readFile } from 'node:fs/promises';
 import type { RequestRecord } from '../../api/s3/http/request-record.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { latencyBounds, type Metrics } from '../../base/observe/metrics/metrics.ts';
 
 /** The operations that count as object reads and writes in the planner's metric. Uploads of parts do not count. */
@@ -48,8 +47,8 @@ export function requestMetrics(metrics: Metrics): (record: RequestRecord) => voi
   };
   const known = new Map<string, Map<number, ReturnType<typeof seriesOf>>>();
   return ({ operation = 'refused', status, durationMs, firstByteMs, receivedBytes, sentBytes, forwardedTo }) => {
-    const byStatus = getOrCreate(known, operation, () => new Map());
-    const series = getOrCreate(byStatus, status, () => seriesOf(operation, status));
+    const byStatus = known.getOrInsertComputed(operation, () => new Map());
+    const series = byStatus.getOrInsertComputed(status, () => seriesOf(operation, status));
     series.requests.add();
     series.received.add(receivedBytes);
     series.sent.add(sentBytes);

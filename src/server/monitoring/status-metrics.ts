@@ -9,7 +9,6 @@
 
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import type { ClassStatus } from '../../contracts/admin/class-status.ts';
@@ -119,7 +118,7 @@ function ownReader(clock: Clock) {
   const readers = new Map<number, ReturnType<typeof patientReader<Report>>>();
   return async (deps: ServiceParts, timeoutMs: number) => {
     const results = await Promise.all(
-      ownReports(deps).map((read, at) => getOrCreate(readers, at, () => patientReader(clock))(read, timeoutMs)),
+      ownReports(deps).map((read, at) => readers.getOrInsertComputed(at, () => patientReader(clock))(read, timeoutMs)),
     );
     const own: OwnStatus = Object.assign({}, ...results.map(({ value }) => value?.fields));
     const issues = results.flatMap(({ value }) => value?.issues ?? []);

@@ -1,7 +1,6 @@
 /** Counts the requests of each team, for the metrics and for `status`. A request is counted when it ends. */
 import type { RequestRecord } from '../../api/s3/http/request-record.ts';
 import type { Clock } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import type { Counter, Metrics } from '../../base/observe/metrics/metrics.ts';
 import { anonymousTeam } from '../../base/teams/team.ts';
 import { isTenant } from '../../base/teams/thread-time.ts';
@@ -76,7 +75,7 @@ export class TeamMeter {
   #open(team: string): Account {
     // All series of a team appear together, although its time is reported later.
     this.#threadSeconds.with({ team });
-    return getOrCreate(this.#accounts, team, () => ({ team, series: this.#seriesOf(team), slots: new Map() }));
+    return this.#accounts.getOrInsertComputed(team, () => ({ team, series: this.#seriesOf(team), slots: new Map() }));
   }
 
   #second(): number {

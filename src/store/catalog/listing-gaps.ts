@@ -5,7 +5,6 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { compareBytes } from '../../base/bytes.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { TeamQueue } from '../../base/teams/team-queue.ts';
 import type { Change, Kv, KvStatus, Revision } from '../kv/kv.ts';
@@ -112,7 +111,7 @@ export class ListingGaps {
 
   /** Forgets all gaps within `range`. */
   #replace({ team, name }: Listing, range: Span, gap: Gap | undefined): void {
-    const own = getOrCreate(this.#byTeam, team, () => new Map<string, readonly Gap[]>());
+    const own = this.#byTeam.getOrInsertComputed(team, () => new Map<string, readonly Gap[]>());
     const others = (own.get(name) ?? []).filter((other) => !contains(range, other));
     own.delete(name);
     own.set(name, others.concat(gap ?? []).slice(-maxGapsPerListing));

@@ -2,7 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
-import { getOrCreate, memoize } from '../../base/collections/memoize.ts';
+import { memoize } from '../../base/collections/memoize.ts';
 import type { ClassId } from '../../contracts/storage/block-address.ts';
 import type { Kv } from '../kv/kv.ts';
 import { type BucketRecord, classOf } from './records/bucket.ts';
@@ -36,7 +36,7 @@ export async function bucketsByClass(kv: Kv, buckets: Buckets, options: CallOpti
   const candidates = await withUploadsOrMoves(kv, withFormerClasses(buckets), options);
   await mapBounded(candidates, bucketsAtOnce, async (bucket) => {
     const [, ...former] = await classesOfBucket(kv, bucket, options);
-    for (const classId of former) getOrCreate(leaving, classId, () => []).push(bucket);
+    for (const classId of former) leaving.getOrInsertComputed(classId, () => []).push(bucket);
   });
   const byClass = new Map(byOwnClass(buckets));
   for (const [classId, more] of leaving) {

@@ -10,7 +10,6 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { isUrl } from '../../contracts/storage/volume-location.ts';
@@ -92,7 +91,7 @@ export class EngineVolumes {
     const { clock, leaseMs } = this.#deps;
     const isWorthWaiting = () => this.#leasesOf(this.#offline, id) < patienceLeases;
     const current = () => this.#ownership.current(id);
-    return getOrCreate(this.#volumes, id, () => roamingVolume({ id, current, isWorthWaiting, clock, leaseMs }));
+    return this.#volumes.getOrInsertComputed(id, () => roamingVolume({ id, current, isWorthWaiting, clock, leaseMs }));
   }
 
   /** Whether this node may try to open a volume that has no owner. */

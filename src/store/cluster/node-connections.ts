@@ -4,7 +4,6 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BackgroundJob, JobRunner, Round } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
@@ -81,7 +80,7 @@ export class NodeConnections {
     const { clock, log, readDirectly } = this.#options;
     const open = () =>
       nodeVolume(id, other.connection, { isInEngine: isUrl(path), direct: readDirectly?.(path), clock, log });
-    return getOrCreate(other.volumes, id, open);
+    return other.volumes.getOrInsertComputed(id, open);
   }
 
   /** Returns undefined if the call fails or takes longer than half a lease. */
@@ -125,7 +124,7 @@ export class NodeConnections {
       void disconnect(other, new CopysetError('node.unreachable', `node ${other.node.name} has left the site`));
     }
     for (const [process, node] of live)
-      getOrCreate(this.#byProcess, process, () => ({
+      this.#byProcess.getOrInsertComputed(process, () => ({
         node,
         connection: connect(node),
         volumes: new Map(),

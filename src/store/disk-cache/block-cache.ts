@@ -9,7 +9,6 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { eachInSteps, Steps } from '../../base/async/steps.ts';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { type BlockMemory, give, holdDuring } from '../../base/memory/block-memory.ts';
 import type { Log } from '../../base/observe/log.ts';
@@ -187,7 +186,7 @@ export class BlockCache {
     };
     // The write can outlast this call, after which the caller gives the bytes back.
     const store = () => holdDuring([bytes], () => this.#store(name, bytes, options)).finally(onEnd);
-    const storing = getOrCreate(this.#storing, name, store);
+    const storing = this.#storing.getOrInsertComputed(name, store);
     await settlesWithin(storing, storeTimeoutMs, { clock: this.#options.clock });
     if (this.#storing.get(name) !== storing) return storing;
     this.#isHung = true;
@@ -232,7 +231,7 @@ export class BlockCache {
   async forgetDeleted(): Promise<void> {
     const { disk, clock } = this.#options;
     const known = new Map<string, BlockName[]>();
-    const add = (name: BlockName) => getOrCreate(known, name.slice(0, 2), () => []).push(name);
+    const add = (name: BlockName) => known.getOrInsertComputed(name.slice(0, 2), () => []).push(name);
     for (const blocks of [this.#kept, this.#evictable]) await eachInSteps(clock, [...blocks.keys()], add);
     for (const [folder, names] of known) {
       const files = await disk.list(folder).catch((error: unknown) => {

@@ -5,7 +5,6 @@
  */
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { afterTurn } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { currentParty, runForTeam, serverTeam } from '../../base/teams/current-team.ts';
 
@@ -30,7 +29,7 @@ export class GroupedReads<Query, Answer> {
   async read(query: Query, { signal }: CallOptions): Promise<Answer> {
     if (this.#waiting.size === 0) afterTurn(() => runForTeam(serverTeam, () => this.#send()));
     const team = currentParty();
-    const own = getOrCreate(this.#waiting, team, () => new Set());
+    const own = this.#waiting.getOrInsertComputed(team, () => new Set());
     if (own.size >= maxWaitingOfTeam) throw new CopysetError('busy', `${own.size} reads wait for the catalog`);
     const pending: PendingRead<Query, Answer> = { query, settled: Promise.withResolvers() };
     own.add(pending);

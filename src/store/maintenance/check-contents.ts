@@ -6,7 +6,6 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import { Steps } from '../../base/async/steps.ts';
 import { successor } from '../../base/bytes.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { BlockAddress } from '../../contracts/storage/block-address.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
@@ -96,7 +95,7 @@ async function checkRecords<R extends Content, Finding>(
   const flush = async () => {
     await mapBounded(await findUnconfirmed(storage, batch.splice(0), check), atOnce, async ({ record, block }) => {
       const finding = await check.examine(block);
-      if (finding !== undefined) getOrCreate(byRecord, record, () => []).push(finding);
+      if (finding !== undefined) byRecord.getOrInsertComputed(record, () => []).push(finding);
     });
   };
   let seen = 0;

@@ -1,7 +1,6 @@
 /** Works out what would happen if some volumes left the layouts together, and whether the store can do without them. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { readPlacement } from '../catalog/placement.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
@@ -44,7 +43,7 @@ export async function planRemoval(
       const holders = now.moving.get(partition) ?? copysetOfPartition(now, partition);
       const { blocks, bytes } = sizes(layout.classId, partition);
       for (const id of copysetOfPartition(layout, partition).filter((each) => blocks > 0 && !holders.includes(each))) {
-        const sum = getOrCreate(incoming, id, () => ({ blocks: 0, bytes: 0 }));
+        const sum = incoming.getOrInsertComputed(id, () => ({ blocks: 0, bytes: 0 }));
         sum.blocks = sum.blocks + blocks;
         sum.bytes = sum.bytes + bytes;
       }

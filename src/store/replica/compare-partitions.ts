@@ -10,7 +10,6 @@
  * *sources*. A source is listed together with the holders of each partition of which it has extra copies.
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
@@ -93,7 +92,7 @@ export class Comparison {
       for await (const { address } of inventory.scanOf(this.#available([id]), { from: 0, to: partitionCount }, call)) {
         const [layout, partition] = [layouts.known(address.classId), partitionOf(address.name)];
         if (layout === undefined || holdersOfPartition(layout, partition).includes(id)) continue;
-        getOrCreate(this.#sourcesOf, `${layout.classId} ${partition}`, () => new Set()).add(id);
+        this.#sourcesOf.getOrInsertComputed(`${layout.classId} ${partition}`, () => new Set()).add(id);
         this.#left.add(partition);
       }
       this.#unlistedSources.delete(id);

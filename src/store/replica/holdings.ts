@@ -1,7 +1,6 @@
 /** Finds out which copies and fragments exist now, so that core/may-fail.ts can say what may fail. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { successor } from '../../base/bytes.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import type { ClassId } from '../../contracts/storage/block-address.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { allRepairs } from '../catalog/records/repair-entry.ts';
@@ -83,7 +82,7 @@ function byClass(groups: readonly QueueGroup[]): Holdings['queued'] {
   const found = new Map<ClassId, { blocks: number; gaps: Gap[] }>();
   // The search for lost objects reports a block that cannot be decoded, if an object refers to it.
   for (const { classId, partition, volumes, blocks } of groups.filter((group) => !mayBeGarbage(group))) {
-    const ofClass = getOrCreate(found, classId, () => ({ blocks: 0, gaps: [] }));
+    const ofClass = found.getOrInsertComputed(classId, () => ({ blocks: 0, gaps: [] }));
     ofClass.blocks += blocks;
     ofClass.gaps.push({ partition, lacking: volumes });
   }

@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
 import type { BlockInventory, SampleOptions } from './inventory.ts';
 
@@ -23,7 +22,7 @@ export async function estimateSizes(
     partitions,
     ({ address: { classId, name }, storedBytes }) => {
       for (const key of [`${classId}`, `${classId} ${partitionOf(name)}`]) {
-        const size = getOrCreate(found, key, () => ({ ...empty }));
+        const size = found.getOrInsertComputed(key, () => ({ ...empty }));
         size.blocks += 1;
         size.bytes += storedBytes;
       }

@@ -7,7 +7,6 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { compareBytes, successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
 import { blockOfRepairKey, firstRepairKey, isRepairKey, repairCodec } from '../catalog/records/repair-entry.ts';
@@ -44,7 +43,7 @@ export class QueueTally {
   add({ classId, name, volumes }: RepairEntry, { isNew }: { readonly isNew: boolean }): void {
     const partition = partitionOf(name);
     const key = `${classId} ${partition} ${volumes.toSorted().join()}`;
-    const group = getOrCreate(this.groups, key, () => ({ classId, volumes, partition, blocks: 0 }));
+    const group = this.groups.getOrInsertComputed(key, () => ({ classId, volumes, partition, blocks: 0 }));
     if (isNew || group.blocks === 0) group.blocks += 1;
   }
 }

@@ -5,7 +5,6 @@
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { giveAtEnd } from '../../base/memory/block-memory.ts';
 import type { BlockAddress } from '../../contracts/storage/block-address.ts';
@@ -117,7 +116,7 @@ export class ReplicatedBlocks implements BlockStore {
     const byQuorum = known?.away === away ? known.byQuorum : new Map<number, boolean>();
     this.#writable.set(layout, { away, byQuorum });
     const hasQuorum = (copyset: Copyset) => this.#isQuorum(layout, copyset, quorum, copyset.filter(isWorking));
-    return getOrCreate(byQuorum, quorum, () => layout.copysets.every(hasQuorum));
+    return byQuorum.getOrInsertComputed(quorum, () => layout.copysets.every(hasQuorum));
   }
 
   async write(block: BlockToWrite, options: PutOptions & { readonly quorum: number }): Promise<WrittenBlock> {

@@ -4,7 +4,6 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import { becauseOf } from '../../base/error-subcodes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { BlockName } from '../../contracts/storage/block-name.ts';
@@ -209,7 +208,7 @@ export class Room {
     if (answer.status === 'rejected') return;
     const usage = answer.value;
     const key = usage.device === undefined ? volume.id : `${registry.get(volume.id)?.node} ${usage.device}`;
-    const claimed = getOrCreate(this.#fileSystems, key, () => ({ begun: 0, ended: 0 }));
+    const claimed = this.#fileSystems.getOrInsertComputed(key, () => ({ begun: 0, ended: 0 }));
     room.measured = { usage, claimed, ended: before?.claimed === claimed ? before.ended : claimed.ended };
   }
 }

@@ -4,7 +4,7 @@
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
-import { getOrCreate, memoize } from '../../base/collections/memoize.ts';
+import { memoize } from '../../base/collections/memoize.ts';
 import { type CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { isUrl } from '../../contracts/storage/volume-location.ts';
@@ -98,7 +98,7 @@ export class VolumeRegistry {
 
   #nodeSpeedOf(entry: VolumeEntry): NodeSpeed | undefined {
     if (this.nodeOf === undefined) return undefined;
-    return getOrCreate(this.#nodeSpeeds, `${nodeText(entry.domain)} ${kindOf(entry)}`, () => new NodeSpeed());
+    return this.#nodeSpeeds.getOrInsertComputed(`${nodeText(entry.domain)} ${kindOf(entry)}`, () => new NodeSpeed());
   }
 
   delete(id: VolumeId): void {

@@ -3,7 +3,6 @@ import { createSecureContext } from 'node:tls';
 import { utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { BoundedMap } from '../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../base/collections/memoize.ts';
 import {
   type Address,
   address,
@@ -55,8 +54,8 @@ export function readCounter(metrics: Metrics): CountRead {
   return (tier, bytes, bucket) => {
     if (tier !== 'memory' && tier !== 'volumes') ofTiers.add(bytes, { tier });
     if (bucket === undefined) return;
-    const byTier = getOrCreate(known, bucket, () => new Map());
-    getOrCreate(byTier, tier, () => ofBuckets.with({ bucket, tier })).add(bytes);
+    const byTier = known.getOrInsertComputed(bucket, () => new Map());
+    byTier.getOrInsertComputed(tier, () => ofBuckets.with({ bucket, tier })).add(bytes);
   };
 }
 

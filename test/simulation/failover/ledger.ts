@@ -9,7 +9,6 @@
  * - A copy stops being replicated and stays writable only through `--stop`, which needs force unless it is dropped.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { getOrCreate } from '../../../src/base/collections/memoize.ts';
 import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../src/store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../src/store/catalog/records/bucket-sites.ts';
@@ -82,7 +81,7 @@ export class Ledger {
   }
 
   holdingsOf(site: string): Holdings {
-    return getOrCreate(this.#sites, site, () => ({ bucket: undefined, present: new Map(), removed: new Set() }));
+    return this.#sites.getOrInsertComputed(site, () => ({ bucket: undefined, present: new Map(), removed: new Set() }));
   }
 
   historyOf(site: string): History {

@@ -1,5 +1,4 @@
 /** Counts what each node asks of the other nodes and of the catalog. */
-import { getOrCreate } from '../../../src/base/collections/memoize.ts';
 
 /** A call to another node, a read of the catalog, or a commit. */
 export type Channel = 'node' | 'read' | 'commit';
@@ -22,8 +21,8 @@ export class Meter {
 
   /** Counts one call, and returns the count to which its entries and bytes must be added. */
   count(caller: string, channel: Channel, kind: string): Count {
-    const byKind = getOrCreate(this.#byCaller, caller, () => new Map());
-    const row = getOrCreate(byKind, kind, () => ({ caller, channel, kind, ...sumOf([]) }));
+    const byKind = this.#byCaller.getOrInsertComputed(caller, () => new Map());
+    const row = byKind.getOrInsertComputed(kind, () => ({ caller, channel, kind, ...sumOf([]) }));
     row.calls += 1;
     return row;
   }

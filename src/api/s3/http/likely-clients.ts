@@ -4,7 +4,6 @@
  */
 
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { shareOf } from '../../../base/teams/fair-shares.ts';
 import { anonymousTeam } from '../../../base/teams/team.ts';
 
@@ -31,7 +30,7 @@ export class LikelyClients {
     const verified = this.#byConnection.get(connection);
     if (verified?.accessKeyId === accessKeyId) return verified.team;
     const nextName = () => `unknown ${this.#unknownKeys++ % namesOfUnknownKeys}`;
-    const name = this.#teamByKey.get(accessKeyId) ?? getOrCreate(this.#nameByUnknownKey, accessKeyId, nextName);
+    const name = this.#teamByKey.get(accessKeyId) ?? this.#nameByUnknownKey.getOrInsertComputed(accessKeyId, nextName);
     return `${name} ${shareOf({ team: undefined, address })}`;
   }
 

@@ -3,7 +3,6 @@
  * import copies it again afterwards. With versioning, a delete marker hides the file meanwhile.
  */
 
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { isDenied } from '../../../clients/transfer/denied.ts';
 import {
@@ -61,7 +60,8 @@ export class LastFiles {
   async removeAround(name: string, versions: readonly SourceVersion[] = []): Promise<void> {
     for (const last of this.#job.options.dryRun ? [] : lastFilesAround(name)) {
       const listed = this.#listed.get(last);
-      if (listed !== undefined) await getOrCreate(this.#removals, last, () => this.#delete(listed, { name, versions }));
+      if (listed !== undefined)
+        await this.#removals.getOrInsertComputed(last, () => this.#delete(listed, { name, versions }));
     }
   }
 

@@ -13,7 +13,6 @@
  * The result depends only on the input.
  */
 
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import type { BytesByName, LocatedObject } from '../../../contracts/admin/locality-service.ts';
 
 export type File = Pick<LocatedObject, 'key' | 'bytes' | 'nodes' | 'zones'>;
@@ -125,7 +124,7 @@ class Receivers {
   constructor(shards: readonly Shard[]) {
     const rankBy = (level: 'node' | 'zone') => {
       const groups = new Map<string | undefined, Shard[]>();
-      for (const shard of shards) getOrCreate(groups, shard.worker[level], () => []).push(shard);
+      for (const shard of shards) groups.getOrInsertComputed(shard.worker[level], () => []).push(shard);
       return new Map([...groups].map(([name, members]) => [name, new Ranking(members, roomOf)]));
     };
     this.#all = new Ranking(shards, roomOf);

@@ -7,7 +7,6 @@ import { existsSync } from 'node:fs';
 import { access, lstat, opendir, unlink } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { S3Client } from '../../../clients/s3/client.ts';
 import type { CommandContext } from '../../../clients/terminal/command.ts';
@@ -129,7 +128,8 @@ function mountPointCheck({ from, mustWrite }: TransferPlan, { progress }: Deleti
     if (from.kind !== 'local' || mustWrite || spares(name)) return;
     for (const folder of foldersAround(name)) {
       const path = join(from.path, folder);
-      if ((await getOrCreate(known, path, () => emptySinceMs(path).catch(() => Infinity))) >= writtenAtMs) continue;
+      if ((await known.getOrInsertComputed(path, () => emptySinceMs(path).catch(() => Infinity))) >= writtenAtMs)
+        continue;
       spared.add(folder);
       const problem = 'it is empty, and older than its objects, so --delete spares them';
       const advice = 'Check that its disk is mounted. If it needs none, exclude or remove the directory';

@@ -2,7 +2,6 @@
 import { readdir, stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import type { S3Client, S3Path } from '../../../clients/s3/client.ts';
@@ -55,7 +54,7 @@ export class KeptCheckpoints {
   }
 
   async #marksAround(key: string, list: (folder: string) => Promise<string[]>): Promise<string[]> {
-    const marks = foldersAround(key).map((run) => getOrCreate(this.#marks, run, () => list(run + marksFolder)));
+    const marks = foldersAround(key).map((run) => this.#marks.getOrInsertComputed(run, () => list(run + marksFolder)));
     return (await Promise.all(marks)).flat();
   }
 

@@ -5,7 +5,7 @@
 import { lstat, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
-import { getOrCreate, once } from '../../../base/collections/memoize.ts';
+import { once } from '../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { S3Client, S3Path } from '../../../clients/s3/client.ts';
 import { isDenied, unlessDenied } from '../../../clients/transfer/denied.ts';
@@ -50,7 +50,7 @@ export function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<Transfe
 
   async function removeLastFiles({ name = '', isSame }: Transfer): Promise<void> {
     for (const last of lastFilesAround(name).filter((each) => !removed.has(each) && how.filter.includes(each))) {
-      const old = await getOrCreate(found, last, () => findOld(last, how));
+      const old = await found.getOrInsertComputed(last, () => findOld(last, how));
       if (old === undefined) continue;
       // If the source cannot send both files, the target may have the only whole copy of the folder.
       const returns = await how.canSend(last);

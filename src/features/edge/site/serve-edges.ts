@@ -12,7 +12,6 @@ import type { Forward } from '../../../api/s3/forwarded-request.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { shareNextCall } from '../../../base/async/shared-call.ts';
 import { Steps } from '../../../base/async/steps.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { Counter } from '../../../base/observe/metrics/metrics.ts';
@@ -120,7 +119,7 @@ function serveSyncs(edges: Upstream): PeerMethod {
   const settingsByEdge = new Map<string, (options: CallOptions) => Promise<Settings | undefined>>();
   const syncing = answering(syncEdge, async (request, peer, options) => {
     const share = () => shareNextCall((call) => readSettings(edges, peer, call));
-    const settings = await getOrCreate(settingsByEdge, `${peer.number} ${peer.name}`, share)(options);
+    const settings = await settingsByEdge.getOrInsertComputed(`${peer.number} ${peer.name}`, share)(options);
     const nothing = { accountId: '', addresses: [], buckets: [], changes: [], needsScan: false, hasMore: false };
     if (settings === undefined) return { ...nothing, isRemoved: true };
     const readLog = request.member === undefined ? async () => context.kv : readRecent;
@@ -207,7 +206,7 @@ async function hearMember(
   { member: info, report }: SyncRequest,
   { address, signal }: CallOptions & CallerAddress,
 ) {
-  const roster = getOrCreate(rosters, id, () => new Roster({ kv: context.kv, clock }, id));
+  const roster = rosters.getOrInsertComputed(id, () => new Roster({ kv: context.kv, clock }, id));
   await roster.hear(info && checkReport({ info, report }, { address, atMs: clock.wallMs() }), { signal });
   return info === undefined || info.listDigest === roster.list?.digest ? undefined : roster.list;
 }
@@ -229,7 +228,7 @@ async function storeReport(
 ) {
   const { clock, context } = deps;
   const nowMs = clock.monotonicMs();
-  const sinceMs = nowMs - getOrCreate(reportedMs, id, () => Number.NEGATIVE_INFINITY);
+  const sinceMs = nowMs - reportedMs.getOrInsertComputed(id, () => Number.NEGATIVE_INFINITY);
   // `warmup` follows a single edge through this record, so news about pins is stored sooner.
   const isFollowed = member === undefined && pins.list.length > 0;
   if (sinceMs < (isFollowed ? reportEveryMs / 20 : reportEveryMs)) return;

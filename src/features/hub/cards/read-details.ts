@@ -2,7 +2,6 @@
 
 import { Steps } from '../../../base/async/steps.ts';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { perThread } from '../../../base/collections/per-thread.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
@@ -38,7 +37,7 @@ export async function readDetails(call: HubCall, revision: Revision): Promise<De
   if (steps.isPauseDue()) await steps.pause(call);
   // Another request may have parsed the same texts meanwhile.
   const name = nameOf(files.map((each, at) => (texts[at] === undefined ? undefined : each)));
-  const details = getOrCreate(cache(), name, () => printDetails(detailsOfFiles(texts[0] ?? '', texts[1] ?? '')));
+  const details = cache().getOrInsertComputed(name, () => printDetails(detailsOfFiles(texts[0] ?? '', texts[1] ?? '')));
   return parseDetails(details);
 }
 

@@ -10,7 +10,6 @@ import { mapBounded } from '../../../base/async/promises.ts';
 import { eachInSteps } from '../../../base/async/steps.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import { refusalOf } from '../../../clients/hub/failure.ts';
@@ -74,7 +73,7 @@ async function chooseFiles(clock: Clock, files: readonly HubFile[], call: CallOp
   const rank = ({ path }: HubFile) => (path === 'README.md' ? 0 : path.split('/').length);
   const byRank = new Map<number, HubFile[]>();
   const add = (file: HubFile) => {
-    const same = getOrCreate(byRank, rank(file), () => []);
+    const same = byRank.getOrInsertComputed(rank(file), () => []);
     if (file.size < belowBytes && same.length < maxFiles) same.push(file);
   };
   await eachInSteps(clock, files, add, call);

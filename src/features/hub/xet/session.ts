@@ -9,7 +9,6 @@
  */
 import { mapBounded } from '../../../base/async/promises.ts';
 import { hex } from '../../../base/bytes.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { sha256 } from '../../../base/hash/hash.ts';
 import type { ByteSource } from '../../../base/streams/byte-source.ts';
@@ -131,7 +130,7 @@ export class XetSession {
       const index = await this.#readSmallPart(upload, 2, maxIndexBytes);
       if (index === undefined || index.byteLength < 8 || index.byteLength % 4 !== 0) continue;
       if (this.#xorbs.size === maxCachedIndexes) this.#xorbs.clear();
-      return getOrCreate(this.#xorbs, hash, () => ({ upload, index }));
+      return this.#xorbs.getOrInsertComputed(hash, () => ({ upload, index }));
     }
     throw hubError('BadRequest', `Xorb ${hash} was not sent in this upload, or has expired. Start the upload again`);
   }

@@ -1,6 +1,5 @@
 /** Says what is wrong with the replication between sites. One cause is one problem, however many buckets it affects. */
 
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { sh } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
 import type { GroupStatus } from '../../../contracts/admin/group-service.ts';
@@ -52,8 +51,8 @@ export function judgeLinks(
     // No watermark passes that of a ready standby, even if its own link has delivered everything.
     const standby = standbys.get(link.bucket);
     if (link.state === 'in-sync' && standby?.state === 'ready' && standby.site !== link.to)
-      getOrCreate(unconfirmed, standby.site, () => []).push(link);
-    else getOrCreate(behind, link.to, () => []).push(link);
+      unconfirmed.getOrInsertComputed(standby.site, () => []).push(link);
+    else behind.getOrInsertComputed(link.to, () => []).push(link);
   }
   const degradations = [
     ...(stopped.length === 0

@@ -2,7 +2,6 @@
 import { type CallOptions, LinkedAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { allDone } from '../../../base/async/promises.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { isCodedClass } from '../../../contracts/storage/erasure-code.ts';
 import type { SiteNodes } from '../replication.ts';
@@ -195,7 +194,7 @@ export class CarrierPool {
     const { name: self = '', nodes = [] } = this.#options.cluster ?? {};
     const names = new Set([self, ...nodes.filter(({ isLive }) => isLive).map(({ name }) => name)]);
     const idle = { bytes: 0, chosenAs: 0, ...trusted };
-    return Array.from(names, (name) => getOrCreate(this.#loads, name, () => ({ name, ...idle })));
+    return Array.from(names, (name) => this.#loads.getOrInsertComputed(name, () => ({ name, ...idle })));
   }
 }
 

@@ -2,7 +2,6 @@
 import { expect, test } from 'vitest';
 import { downloaderOver } from '../../../../test/support/block-answers.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { nameBlock } from '../../../contracts/storage/block-name.ts';
 import { noteArrivalChecksums } from '../../../store/rpc/blocks/arrival-checksums.ts';
@@ -41,7 +40,7 @@ function connect(given: Partial<Link>, options: Parameters<typeof downloaderOver
       body: zeros.subarray(0, Math.min(size - from, maxBytes)),
     }));
     const key = JSON.stringify([terms, pieces.map(({ size, body }) => [size, body.byteLength])]);
-    const answer = getOrCreate(answers, key, () => Buffer.concat(encodeAnswer(terms, pieces))).subarray();
+    const answer = answers.getOrInsertComputed(key, () => Buffer.concat(encodeAnswer(terms, pieces))).subarray();
     const windowMs = (link.roundTripMs * answer.byteLength) / (1.6 * MiB);
     freeAtMs = Math.max(freeAtMs, time.nowMs) + (1000 * answer.byteLength) / link.bytesPerSecond;
     await clock.sleep(link.roundTripMs + Math.max(windowMs, freeAtMs - time.nowMs), { signal });

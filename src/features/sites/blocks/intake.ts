@@ -13,7 +13,6 @@ import { type CallOptions, LinkedAbort, raceAbort } from '../../../base/async/ab
 import { allDone, InFlight } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
@@ -119,8 +118,7 @@ export class Intake {
   async receiveAnnounced(order: AnnouncedOrder, isWanted: () => boolean, { signal }: CallOptions): Promise<void> {
     const { bucketId, upload } = order;
     if (this.#endedUploads.has(upload)) return;
-    const announced = getOrCreate(
-      this.#openUploads,
+    const announced = this.#openUploads.getOrInsertComputed(
       upload,
       (): OpenUpload => ({ bucketId, orders: new Map(), arrival: { isOpen: false } }),
     );
@@ -268,7 +266,7 @@ export class Intake {
   #noteVerified({ announced, signal }: Job, task: Task): void {
     if (announced?.arrival.isOpen === false)
       announced.arrival = { isOpen: signal?.aborted !== true, isAnnounced: true };
-    const arrival = announced?.arrival ?? getOrCreate(this.#arrivals, idOfTasks(task), () => ({ isOpen: true }));
+    const arrival = announced?.arrival ?? this.#arrivals.getOrInsertComputed(idOfTasks(task), () => ({ isOpen: true }));
     const verified = { arrival, atMs: this.#context.clock.monotonicMs() };
     for (const block of task.blocks) this.#verified.set(idIn(task, block), verified);
   }

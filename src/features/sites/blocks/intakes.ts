@@ -1,7 +1,6 @@
 /** Connects the intakes, the carrier and the downloaders of this process with those of the site's other nodes. */
 import { type CallOptions, LinkedAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import type { DifferenceMode } from './answer.ts';
@@ -47,7 +46,7 @@ export class Intakes {
     this.#differences = differences;
     this.#memory = new WindowMemory(memoryBytes);
     this.#pay = this.#atCoordinator('pay', (payment: Payment & { readonly source: string }, call) =>
-      getOrCreate(this.#limits, payment.source, () => new LinkBucket(deps.context.clock)).pay(payment, call),
+      this.#limits.getOrInsertComputed(payment.source, () => new LinkBucket(deps.context.clock)).pay(payment, call),
     );
     this.#carrier = new Carrier(deps.context, (source, use) => this.downloaderFor(source, use));
     this.#calls = {
@@ -60,7 +59,7 @@ export class Intakes {
 
   /** A standby's small writes have a downloader of their own, so that the links never queue behind them. */
   downloaderFor(source: string, use?: 'small-writes'): Downloader {
-    return getOrCreate(this.#downloaders, `${source} ${use}`, () => {
+    return this.#downloaders.getOrInsertComputed(`${source} ${use}`, () => {
       const { peers, context } = this.#deps;
       return new Downloader({
         peers,
@@ -76,7 +75,7 @@ export class Intakes {
 
   /** Returns this process's intake for the source. Links use it directly, because they run on the coordinator. */
   of(source: string): Intake {
-    return getOrCreate(this.#intakes, source, () => {
+    return this.#intakes.getOrInsertComputed(source, () => {
       const { context, cluster } = this.#deps;
       const downloader = this.downloaderFor(source);
       const pool = new CarrierPool({ ...this.#calls, clock: context.clock, cluster, downloader });

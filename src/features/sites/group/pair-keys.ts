@@ -10,7 +10,7 @@
  * key, which the operator has brought to each site. No new secret travels over a connection that the thief could open.
  */
 import { hex, utf8 } from '../../../base/bytes.ts';
-import { getOrCreate, memoize } from '../../../base/collections/memoize.ts';
+import { memoize } from '../../../base/collections/memoize.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { agreeOnKey } from '../../../base/encryption/key-agreement.ts';
 import { hmacSha256 } from '../../../base/hash/hash.ts';
@@ -87,7 +87,8 @@ function pairKey(open: OpenGroup, siteId: string): Uint8Array | undefined {
   const site = group.sites.find(({ id }) => id === siteId);
   if (site === undefined) return isHome(group) ? admissionKey(open, siteId) : undefined;
   const known = derivedKeys(secrets);
-  if (site.admittedBy === group.self) return getOrCreate(known, `admitted ${siteId}`, () => admissionKey(open, siteId));
+  if (site.admittedBy === group.self)
+    return known.getOrInsertComputed(`admitted ${siteId}`, () => admissionKey(open, siteId));
   if (selfOf(group).admittedBy === siteId) return secrets.admissionKey;
-  return getOrCreate(known, hex(site.publicKey), () => agreeOnKey(secrets.siteSecret, site.publicKey));
+  return known.getOrInsertComputed(hex(site.publicKey), () => agreeOnKey(secrets.siteSecret, site.publicKey));
 }

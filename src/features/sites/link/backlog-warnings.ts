@@ -1,6 +1,5 @@
 /** Warns before a source gives up the log or the tombstones that a reader lacks, and says so afterwards. */
 
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { dayMs } from '../../../base/units.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import type { LogHead } from '../../../store/catalog/records/bucket-log.ts';
@@ -31,7 +30,9 @@ export function warnAboutBacklogs(deps: SiteParts, sources: readonly SourceState
     for (const report of readersOf(bucket.sites).flatMap((site) => reports.get(site)?.record ?? [])) {
       const isInTheWay = largest.has(source) && unreadBytes(report, head) === sizes.get(source);
       const backlog = { bucket, head, report, isInTheWay };
-      getOrCreate(warnings, bucket.name, () => []).push(...describeRisk(deps, backlog), ...describeLoss(deps, backlog));
+      warnings
+        .getOrInsertComputed(bucket.name, () => [])
+        .push(...describeRisk(deps, backlog), ...describeLoss(deps, backlog));
     }
   }
   return warnings;

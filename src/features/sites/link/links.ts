@@ -5,7 +5,6 @@
 
 import type { Semaphore } from '../../../base/async/semaphore.ts';
 import { hex } from '../../../base/bytes.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import type { BackgroundJob, JobRules } from '../../../base/jobs/runner.ts';
 import { rolesCodec } from '../../../store/catalog/records/bucket-sites.ts';
 import { type ReplicatedBucket, sourcesOf } from '../../../store/catalog/replicated.ts';
@@ -57,7 +56,7 @@ export class Links {
     const unwanted = [...this.#running].filter(([name]) => !wanted.has(name));
     for (const [name] of unwanted) this.#running.delete(name);
     await Promise.all(unwanted.map(([, job]) => job.stop()));
-    for (const [name, start] of wanted) getOrCreate(this.#running, name, start);
+    for (const [name, start] of wanted) this.#running.getOrInsertComputed(name, start);
   }
 
   #plan({ self }: GroupView, buckets: readonly ReplicatedBucket[]): Map<string, () => Job> {
@@ -79,7 +78,7 @@ export class Links {
       for (const { site } of deps.isCoordinator() ? (bucket.unseenWrites ?? []) : [])
         wanted.set(`unseen ${id} ${site}`, () => watchUnseenWrites(deps, bucket.name, site));
       for (const source of deps.isCoordinator() ? sourcesOf(sites) : []) {
-        const smallMemory = getOrCreate(this.#smallMemory, source, newSmallMemory);
+        const smallMemory = this.#smallMemory.getOrInsertComputed(source, newSmallMemory);
         const findWatch = () => this.#running.get(`watch ${source}`) as LogWatch | undefined;
         const link = { self, periodMs, arbiterProblem, findWatch, smallMemory, source, bucket };
         wanted.set(`link ${part} ${source}`, () => new Link({ ...deps, ...link, start: nextLink() }));

@@ -10,7 +10,6 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { deadline } from '../../../base/clock.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import type { BackgroundJob, JobRules, Round } from '../../../base/jobs/runner.ts';
 import { dayMs } from '../../../base/units.ts';
@@ -54,7 +53,7 @@ export class UnseenWrites {
     const hasArrived = await this.#arrivesSoon(write, options);
     if (hasArrived || write.keys.length === 0) return hasArrived;
     const name = `${write.bucket} ${write.site}`;
-    const batch = getOrCreate(this.#waiting, name, (): Batch => ({ keys: new Set() }));
+    const batch = this.#waiting.getOrInsertComputed(name, (): Batch => ({ keys: new Set() }));
     for (const key of write.keys) batch.keys.add(key);
     batch.stored ??= this.#committing.use(1, () => {
       this.#waiting.delete(name);

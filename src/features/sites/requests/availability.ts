@@ -9,7 +9,6 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { settlesWithin } from '../../../base/clock.ts';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { currentTeam, runForTeam, serverTeam } from '../../../base/teams/current-team.ts';
 import { TeamPlaces } from '../../../base/teams/team-places.ts';
@@ -118,7 +117,7 @@ export class Availability {
     if (hasFailed === true) this.#contactOf(bucket, home).last = { isGood: false, atMs: clock.monotonicMs() };
     if (await this.#reaches(bucket, { site: home, waitMs: 0 }, { signal })) return;
     using _place = this.#places.take(currentTeam());
-    const waiters = getOrCreate(this.#waiters, name, () => ({
+    const waiters = this.#waiters.getOrInsertComputed(name, () => ({
       count: 0,
       ended: runForTeam(serverTeam, () => this.#watch(name)),
     }));
@@ -174,7 +173,7 @@ export class Availability {
 
   #contactOf({ id, sites }: ReplicatedBucket, site: string): Contact {
     const key = [id, sites.epoch, sites.home, site].join(' ');
-    return getOrCreate(this.#contacts, key, (): Contact => ({}));
+    return this.#contacts.getOrInsertComputed(key, (): Contact => ({}));
   }
 
   #mayFailOver(bucket: BucketRecord): bucket is ReplicatedBucket {

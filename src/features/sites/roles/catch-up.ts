@@ -12,7 +12,6 @@
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
@@ -243,7 +242,7 @@ class SharedCalls {
 
   /** All calls with the same key must do the same work. The signal ends only this caller's wait. */
   run(key: string, work: Work, { signal }: CallOptions): Promise<void> {
-    const lane = getOrCreate(this.#lanes, key, (): Lane => ({ running: 0 }));
+    const lane = this.#lanes.getOrInsertComputed(key, (): Lane => ({ running: 0 }));
     if (lane.running === maxCallsAtOnce) lane.next ??= { ...Promise.withResolvers<void>(), work };
     const result = lane.next?.promise ?? this.#start(key, lane, work);
     result.catch(() => undefined);

@@ -2,7 +2,6 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import {
   type LocalityService,
@@ -140,7 +139,9 @@ class Holders {
   async count(version: VersionRecord, options: CallOptions): Promise<Pick<LocatedObject, 'nodes' | 'zones'>> {
     if (version.bytes === 0) return { nodes: {}, zones: {} };
     const { classId } = version;
-    const layout = await getOrCreate(this.#layouts, classId, () => this.#storage.layouts.refresh(classId, options));
+    const layout = await this.#layouts.getOrInsertComputed(classId, () =>
+      this.#storage.layouts.refresh(classId, options),
+    );
     const [nodes, zones] = [new Map<string, number>(), new Map<string, number>()];
     let [blocks, countedBytes] = [0, 0];
     for await (const { ref } of walkContent(this.#storage.context, version, options)) {
@@ -169,13 +170,13 @@ class Holders {
       const partition = partitionOf(ref.name);
       const stays = (id: VolumeId) => layout.moving.get(partition)?.includes(id) !== false;
       const find = () => this.#namesOf(copysetOfPartition(layout, partition).filter(stays));
-      return [{ names: getOrCreate(this.#names, `${layout.classId} ${partition}`, find), bytes: ref.bytes }];
+      return [{ names: this.#names.getOrInsertComputed(`${layout.classId} ${partition}`, find), bytes: ref.bytes }];
     }
     const dataSlots = wanted(layout, ref.name).slice(0, code.data);
     return dataSlots.flatMap(({ volume, earlier }, index) => {
       const bytes = fragmentBytes(code, ref.bytes, index);
       if (volume === undefined || earlier.length > 0 || bytes === 0) return [];
-      return { names: getOrCreate(this.#names, volume, () => this.#namesOf([volume])), bytes };
+      return { names: this.#names.getOrInsertComputed(volume, () => this.#namesOf([volume])), bytes };
     });
   }
 

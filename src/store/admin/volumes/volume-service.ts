@@ -2,7 +2,6 @@
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, needsForce } from '../../../base/errors.ts';
 import type { JobControl } from '../../../base/jobs/jobs.ts';
 import { diskNamesOfNew } from '../../../base/os/mounts.ts';
@@ -64,7 +63,7 @@ export function volumeService(deps: ServiceParts): VolumeService {
     );
   return {
     addVolume: (input, options = {}) => {
-      const queue = getOrCreate(additions, input.path, () => new Semaphore('adding a volume', 1, maxAdditions));
+      const queue = additions.getOrInsertComputed(input.path, () => new Semaphore('adding a volume', 1, maxAdditions));
       return queue.use(1, () => addVolume(deps, input, options), options);
     },
     setVolume: (input, options = {}) => setVolume(deps, input, options),

@@ -4,7 +4,6 @@
  */
 
 import { settlesWithin, systemClock } from '../../../base/clock.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import type { ClientTls, ServerAddress } from '../connection.ts';
@@ -76,7 +75,7 @@ export class Router {
   /** Returns the client for the server at this address, and creates it if necessary. */
   nodeAt(address: ServerAddress): RedisNode {
     this.#throwIfClosed();
-    return getOrCreate(this.#nodes, `${address.host}:${address.port}`, () => {
+    return this.#nodes.getOrInsertComputed(`${address.host}:${address.port}`, () => {
       if (this.#nodes.size >= maxNodes) throw new CopysetError('cache.unreachable', 'Redis: too many servers');
       return new RedisNode(address, this.#nodeOptions);
     });

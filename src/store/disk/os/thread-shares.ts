@@ -4,7 +4,6 @@
  */
 import { access } from 'node:fs/promises';
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 
 /** This is half of the threads that bin/runtime.mjs asks for. */
 const sharedThreads = 64;
@@ -21,7 +20,7 @@ export class ThreadShares {
 
   /** The signal ends only the wait for a thread. */
   async run<T>(root: string, work: () => Promise<T>, options?: CallOptions): Promise<T> {
-    const share = getOrCreate(this.#shares, root, () => ({ running: 0, waiting: new Set<() => void>() }));
+    const share = this.#shares.getOrInsertComputed(root, () => ({ running: 0, waiting: new Set<() => void>() }));
     if (!this.#take(share)) await this.#wait(share, options?.signal);
     try {
       return await work();

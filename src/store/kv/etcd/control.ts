@@ -7,7 +7,6 @@
  * if the change does not fit the members.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { Endpoint, type EndpointOptions, generated } from './endpoint.ts';
 import { AlarmRequest_AlarmAction, AlarmType, Cluster, KV, Maintenance } from './generated/rpc_pb.js';
@@ -129,7 +128,7 @@ export class EtcdControl {
   }
 
   #at(address: string): Endpoint {
-    return getOrCreate(this.#endpoints, address, () => new Endpoint(address, this.#options));
+    return this.#endpoints.getOrInsertComputed(address, () => new Endpoint(address, this.#options));
   }
 }
 

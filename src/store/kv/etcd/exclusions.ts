@@ -5,7 +5,6 @@
 import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { concatBytes, fromUtf8, prefixEnd, utf8 } from '../../../base/bytes.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { Revision } from '../kv.ts';
 import type { DatabaseMember } from '../members.ts';
@@ -86,7 +85,7 @@ export class Exclusions {
   /** Stops using the member, and tells all clients. If that fails, the next comparison writes the mark. */
   async suspect(member: Member): Promise<void> {
     if (this.#recorded.has(member.id)) return;
-    await getOrCreate(this.#unrecorded, member.id, async () => {
+    await this.#unrecorded.getOrInsertComputed(member.id, async () => {
       await this.#survey.refresh(member).catch(throwIfBug);
       if (this.#survey.voters.length === 1) this.#unrecorded.delete(member.id);
       else await this.record(member, new Map([[member.id, 'suspected']]), {}).catch(throwIfBug);

@@ -4,7 +4,6 @@
  */
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { settlesWithin } from '../../../base/clock.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { uncheckedError } from '../checksum.ts';
 import type { DatabaseMember, DatabaseMembers } from '../members.ts';
@@ -89,7 +88,7 @@ export class Survey {
   #endpoint(address: string): Endpoint {
     // A survey can outlast the call that started it, and must open no connection then.
     if (this.#isClosed) throw new CopysetError('closed', 'the store was closed');
-    return getOrCreate(this.#endpoints, address, () => new Endpoint(address, this.#options));
+    return this.#endpoints.getOrInsertComputed(address, () => new Endpoint(address, this.#options));
   }
 
   /**

@@ -13,7 +13,6 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { keyNameOf } from '../../../base/encryption/key-source.ts';
 import { currentKey } from '../../../base/encryption/master-keys.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -106,7 +105,7 @@ function outdatedCheck({ keys }: ObjectContext, currentId: string | undefined, o
     const service = keys?.service;
     if (service === undefined) return true;
     const name = keyNameOf(kmsKeyId);
-    const current = getOrCreate(latest, name, () => service.current(name, options));
+    const current = latest.getOrInsertComputed(name, () => service.current(name, options));
     return versionOf((await current).id) !== versionOf(serviceKeyId);
   };
 }

@@ -1,7 +1,6 @@
 /** Keeps the token buckets of all teams that have limits. A node has one limiter, in its main thread. */
 import { TokenBucket } from '../../../base/async/token-bucket.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import type { Membership, TeamLimits } from '../../../base/teams/team.ts';
 import type { ByteRate, LimitCalls, WritePace } from './contract.ts';
 import { UploadPermits } from './upload-permits.ts';
@@ -55,7 +54,7 @@ export class TeamLimiter {
   }
 
   #budgetOf({ team, limits }: Membership): Budget {
-    const budget = getOrCreate(this.#budgets, team, () => this.#newBudget(limits));
+    const budget = this.#budgets.getOrInsertComputed(team, () => this.#newBudget(limits));
     budget.usedAtMs = this.#clock.monotonicMs();
     return budget;
   }

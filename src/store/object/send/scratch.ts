@@ -4,7 +4,6 @@
  */
 
 import { alignUp } from '../../../base/bytes.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { perThread } from '../../../base/collections/per-thread.ts';
 import { freeMemory, poison } from '../../../base/memory/block-memory.ts';
 import type { PooledBuffer } from '../../../base/streams/byte-source.ts';
@@ -18,7 +17,7 @@ const freeBySize = perThread(() => new Map<number, Uint8Array[]>());
 /** The buffer may still contain the bytes of its last use. */
 export function takeScratch(bytes: number): PooledBuffer {
   const size = alignUp(bytes, bytes < stepBytes ? stepBytes / 4 : stepBytes);
-  const free = getOrCreate(freeBySize(), size, () => []);
+  const free = freeBySize().getOrInsertComputed(size, () => []);
   const memory = free.pop() ?? new Uint8Array(Buffer.allocUnsafeSlow(size).buffer);
   let isReleased = false;
   const release = () => {

@@ -8,7 +8,6 @@
 
 import { type Computation, computeAtOnce } from '../../../base/async/computation.ts';
 import { alignUp, copyInto } from '../../../base/bytes.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { chunkBytes, chunksMatch, tableBytesOf } from '../../volume/stored-form.ts';
 import { type Fault, type InFragments, type MissingPart, readResident, readVerified, type Stored } from '../piece.ts';
@@ -18,7 +17,7 @@ const stepBytes = 4 * chunkBytes;
 
 /** No scratch buffer is in use across a pause, so all reads of a thread share them. */
 const scratches = new Map<number | 'result', Uint8Array>();
-const scratchFor = (use: number | 'result') => getOrCreate(scratches, use, () => new Uint8Array(stepBytes));
+const scratchFor = (use: number | 'result') => scratches.getOrInsertComputed(use, () => new Uint8Array(stepBytes));
 
 /** Works like `readVerified`. The result ends at the latest where its fragment ends. */
 export function readFragments({ parts, sources }: InFragments, from: number, into: Uint8Array): Uint8Array | Fault {

@@ -5,7 +5,6 @@
  *
  * docs/design/status.md gives the reasons for the thresholds.
  */
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { isSlow, type Speed, type Timing } from './speed.ts';
 
 export type Subject = {
@@ -106,7 +105,7 @@ function compare(judged: readonly Measured[], peers: readonly Measured[], nowMs:
   const maxIncoming = busyFactor * (medianOfOthers(peers.map(incomingOf)) ?? 0);
   const medians = new Map<number, number | undefined>();
   const peersMsOf = (callClass: number) =>
-    getOrCreate(medians, callClass, () =>
+    medians.getOrInsertComputed(callClass, () =>
       medianOfOthers(peers.flatMap(({ series }) => series.get(callClass)?.median.ms ?? [])),
     );
   for (const each of judged) {

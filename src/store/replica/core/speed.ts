@@ -4,7 +4,6 @@
  */
 
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { LatencyTracker } from './latency.ts';
@@ -35,12 +34,12 @@ export class Speed {
 
   /** The latency of reads of about this size. */
   reads(bytes: number | undefined): LatencyTracker {
-    return getOrCreate(this.#reads, callClassOf('read', bytes), () => new LatencyTracker());
+    return this.#reads.getOrInsertComputed(callClassOf('read', bytes), () => new LatencyTracker());
   }
 
   addTiming(timing: Timing): void {
     const { operation, bytes } = timing;
-    const timings = getOrCreate(this.#timings, callClassOf(operation, bytes), () => []);
+    const timings = this.#timings.getOrInsertComputed(callClassOf(operation, bytes), () => []);
     if (timings.push(timing) > maxTimings) timings.shift();
     this.#work += 1 + bytes / MiB;
   }
@@ -78,7 +77,7 @@ export class NodeSpeed extends Speed {
 
   /** Adds a call, and returns the duration that counts for the node. */
   fastestWith(volume: VolumeId, callClass: number, ms: number): number {
-    const latest = getOrCreate(this.#latest, callClass, () => new BoundedMap(witnesses));
+    const latest = this.#latest.getOrInsertComputed(callClass, () => new BoundedMap(witnesses));
     latest.set(volume, ms);
     return Math.min(...latest.values());
   }

@@ -7,7 +7,6 @@ import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { emptyBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { BlockMemory } from '../../../base/memory/block-memory.ts';
 import {
@@ -97,7 +96,7 @@ export async function openPackedVolume(open: OpenPackedVolume, options: CallOpti
   /** Handles a pack whose file is gone. Its blocks count as missing from then on, so that repair restores them. */
   const packMissing = async (segment: number, call: CallOptions) => {
     await open.assertThere(call);
-    await getOrCreate(losing, segment, () => ledger.segmentLost(segment).finally(() => losing.delete(segment)));
+    await losing.getOrInsertComputed(segment, () => ledger.segmentLost(segment).finally(() => losing.delete(segment)));
   };
   const merger = new Merger({ ...open, packs, ledger, packMissing, onDamage, onProblem });
   const writer = new PackWriter(packs, ledger, () => merger.wake());

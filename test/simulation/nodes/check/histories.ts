@@ -2,7 +2,6 @@
  * Records what clients were told about each key, and checks it. A key is a register whose value is the ETag of its
  * current object.
  */
-import { getOrCreate } from '../../../../src/base/collections/memoize.ts';
 import type { ObjectPath } from '../../../../src/store/object/store.ts';
 import { findViolation, type Operation } from '../../../store/linearizability/checker.ts';
 import { Violation } from '../../model/violation.ts';
@@ -14,7 +13,7 @@ export class Histories {
   readonly #byKey = new Map<string, Operation[]>();
 
   record({ bucket, key }: ObjectPath, operation: Operation): void {
-    getOrCreate(this.#byKey, `${bucket}/${key}`, () => []).push(operation);
+    this.#byKey.getOrInsertComputed(`${bucket}/${key}`, () => []).push(operation);
   }
 
   /** Throws unless the history of every key is linearizable. */

@@ -15,7 +15,6 @@ import { Steps } from '../../../../base/async/steps.ts';
 import { concatBytes } from '../../../../base/bytes.ts';
 import type { Clock } from '../../../../base/clock.ts';
 import { BoundedMap } from '../../../../base/collections/bounded-map.ts';
-import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { isCopysetError, throwIfBug } from '../../../../base/errors.ts';
 import { TeamSemaphore } from '../../../../base/teams/team-semaphore.ts';
 import { KiB, MiB } from '../../../../base/units.ts';
@@ -120,7 +119,7 @@ export class BaseFinder {
     using _ = await this.#searches.acquire(1, this.#call);
     const similar = await this.#options.candidates.similarTo(version, this.#call);
     if (similar.length === 0) return undefined;
-    const folder = getOrCreate(this.#folders, folderOf(version), () => ({ failures: 0, skippedBytes: 0 }));
+    const folder = this.#folders.getOrInsertComputed(folderOf(version), () => ({ failures: 0, skippedBytes: 0 }));
     const isFull = folder.failures < maxFailures || folder.skippedBytes + version.bytes >= bytesPerRetry;
     folder.skippedBytes = isFull ? 0 : folder.skippedBytes + version.bytes;
     // One file of the same name is always tried, because weights may follow many files of an optimizer.
@@ -198,7 +197,7 @@ class Samples {
       const own = await this.#readIn(base, block, options).catch(throwIfBug);
       if (own?.byteLength !== sampleBytes) return undefined;
       const download = () => this.#receiver.downloadEnd(this.#version, block, sampleBytes, options);
-      const sample = await getOrCreate(this.#downloads, block, download);
+      const sample = await this.#downloads.getOrInsertComputed(block, download);
       return sample.reduce((equal, byte, at) => equal + Number(byte === own[at]), 0) / sampleBytes;
     };
     const shares = (await Promise.all(this.#blocks.map(compare))).filter((share) => share !== undefined);

@@ -7,7 +7,6 @@ import { noPermit, type Permit, Semaphore } from '../../../../base/async/semapho
 import { Steps } from '../../../../base/async/steps.ts';
 import { equalBytes, totalBytes, utf8 } from '../../../../base/bytes.ts';
 import type { Clock } from '../../../../base/clock.ts';
-import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { CopysetError, toCopysetError } from '../../../../base/errors.ts';
 import type { PendingConnection } from '../../../../base/net/pending-connections.ts';
 import type { Log } from '../../../../base/observe/log.ts';
@@ -167,7 +166,7 @@ export class BlockCallers {
     const { clock, limitOf } = this.#options;
     const { peer, team = `site:${peer.name}`, machines = 0 } = caller;
     const kind = caller.isEdge ? 'edge' : 'site';
-    const account = getOrCreate(this.#accounts, accepted.proof.identity, () => ({
+    const account = this.#accounts.getOrInsertComputed(accepted.proof.identity, () => ({
       share: new BlockShare(this.#pools[kind], clock, () => limitOf(peer.name)),
       connections: 0,
       calls: 0,

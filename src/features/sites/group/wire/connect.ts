@@ -8,7 +8,6 @@ import type { SecureContext } from 'node:tls';
 import { abortedError, LinkedAbort, throwIfAborted } from '../../../../base/async/abort.ts';
 import { equalBytes } from '../../../../base/bytes.ts';
 import type { Clock } from '../../../../base/clock.ts';
-import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../../base/errors.ts';
 import { BlockMemory } from '../../../../base/memory/block-memory.ts';
 import { http } from '../../../../base/net/node-http.ts';
@@ -75,7 +74,7 @@ export function connectToPeers(options: PeerClientOptions): PeerClient {
       throwIfAborted(callOptions.signal);
       checkLength(method, message, maxMessageBytes);
       const route = routeTo(site);
-      const pool = getOrCreate(pools, site, () => new Pool(site, route, settings));
+      const pool = pools.getOrInsertComputed(site, () => new Pool(site, route, settings));
       pool.follow(route);
       yield* pool.call(method, message, callOptions);
     },
@@ -84,7 +83,7 @@ export function connectToPeers(options: PeerClientOptions): PeerClient {
       checkLength(method, request, maxEdgeRequestBytes);
       const route = routeTo(site);
       const deps = { site, clock, threads: blockThreads, memory: blockMemory };
-      const pool = getOrCreate(blockPools, site, () => new BlockPool(route, deps));
+      const pool = blockPools.getOrInsertComputed(site, () => new BlockPool(route, deps));
       pool.follow(route);
       return await pool.call({ ...callOptions, method, request });
     },

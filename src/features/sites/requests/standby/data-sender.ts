@@ -13,7 +13,6 @@
  * A part of a multipart upload takes the same steps (link/apply-uploads.ts).
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
-import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../../base/errors.ts';
 import { TeamSemaphore } from '../../../../base/teams/team-semaphore.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
@@ -109,7 +108,7 @@ export class DataSender {
     const acquire = (scope: string, calls: number) => {
       const limits = { capacity: calls, capacityOfTeam: sharePerTeam * calls, maxWaitersOfTeam: Infinity };
       const newLimit = () => new TeamSemaphore('calls that send data to a standby', limits);
-      return getOrCreate(this.#calls, `${lane} ${scope}`, newLimit).acquire(1, options);
+      return this.#calls.getOrInsertComputed(`${lane} ${scope}`, newLimit).acquire(1, options);
     };
     using _ofBucket = await acquire(`bucket ${standby.bucket.name}`, sharePerBucket * maxCalls[lane]);
     using _ofSite = await acquire(`site ${standby.site}`, maxCalls[lane]);

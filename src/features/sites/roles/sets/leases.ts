@@ -10,7 +10,6 @@
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { settlesWithin } from '../../../../base/clock.ts';
-import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { CopysetError, toCopysetError } from '../../../../base/errors.ts';
 import { runForTeam, serverTeam } from '../../../../base/teams/current-team.ts';
 import type { SetsRecord } from '../../group/failover-sets.ts';
@@ -155,7 +154,7 @@ export class Leases {
   }
 
   #contactOf(site: string): Contact {
-    return getOrCreate(this.#contacts, site, () => new Contact());
+    return this.#contacts.getOrInsertComputed(site, () => new Contact());
   }
 }
 

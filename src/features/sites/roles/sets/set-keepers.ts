@@ -1,6 +1,5 @@
 /** Runs the jobs of the sets that this site takes part in, and says what they mean for each bucket. */
 import type { CallOptions } from '../../../../base/async/abort.ts';
-import { getOrCreate } from '../../../../base/collections/memoize.ts';
 import { throwIfBug } from '../../../../base/errors.ts';
 import type { JobRules, JobRunner } from '../../../../base/jobs/runner.ts';
 import { hourMs } from '../../../../base/units.ts';
@@ -43,7 +42,7 @@ export class SetKeepers {
     const sites = new Set(group?.partner === undefined ? others : [group.partner, ...others]);
     for (const [site, { jobs }] of this.#running) if (!sites.has(site) && this.#running.delete(site)) await jobs.stop();
     for (const site of sites) {
-      getOrCreate(this.#running, site, () => this.#start(site));
+      this.#running.getOrInsertComputed(site, () => this.#start(site));
       this.#leases.renew(site);
     }
   }
