@@ -88,6 +88,7 @@ export const environmentFolders: readonly string[] = [
 
 /** Only these files may encode a version. Those outside the catalog send, measure or quote it, but never store one. */
 export const versionEncoders: readonly string[] = [
+  'store/catalog/kept.ts',
   'store/catalog/plan-versions.ts',
   'store/catalog/records',
   'store/catalog/uploads.ts',

@@ -5,7 +5,7 @@ import { systemClock as clock, settlesWithin } from '../base/clock.ts';
 import { seededRandom } from '../base/random.ts';
 import { LogFile } from '../features/backup/catalog-copy/log-file.ts';
 import { type Follow, LogWriter } from '../features/backup/catalog-copy/log-writer.ts';
-import { keyOf } from '../store/catalog/codec/keys.ts';
+import { keyOf } from '../store/catalog/codec.ts';
 import { MemoryDisk } from '../store/disk/memory/memory-disk.ts';
 import type { Kv } from '../store/kv/kv.ts';
 import { MemoryKv } from '../store/kv/memory/memory-kv.ts';

@@ -1,6 +1,6 @@
 import { assert, present } from '../../src/base/assert.ts';
 import { asBuffer } from '../../src/base/bytes.ts';
-import { type RecordKind, rangeOf } from '../../src/store/catalog/codec/keys.ts';
+import { type RecordKind, rangeOf } from '../../src/store/catalog/codec.ts';
 import type { Kv } from '../../src/store/kv/kv.ts';
 import { MemoryKv } from '../../src/store/kv/memory/memory-kv.ts';
 import { databaseOf } from './memory-storage.ts';

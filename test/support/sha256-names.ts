@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { present } from '../../src/base/assert.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import type { BlockName } from '../../src/contracts/storage/block-name.ts';
-import type { BlockRef } from '../../src/store/catalog/codec/fields.ts';
+import type { BlockRef } from '../../src/store/catalog/codec.ts';
 import { readStore, storeCodec } from '../../src/store/catalog/records/store-entry.ts';
 import { allVersions, type Content, versionCodec } from '../../src/store/catalog/records/version.ts';
 import { scanRecords } from '../../src/store/catalog/stored.ts';

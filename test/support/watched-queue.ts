@@ -1,5 +1,5 @@
 import { equalBytes } from '../../src/base/bytes.ts';
-import { allRepairs } from '../../src/store/catalog/records/repair-entry.ts';
+import { allRepairs } from '../../src/store/catalog/repair-queue.ts';
 import type { Kv } from '../../src/store/kv/kv.ts';
 
 /** Awaits `before` ahead of each read of the repair queue, as a slow or failing database would. */

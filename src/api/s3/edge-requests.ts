@@ -72,7 +72,7 @@ export function requireRecentView(edge: EdgeView | undefined, bucket: string): v
   throw new CopysetError('site.not_home', `Only the edge's upstream knows whether bucket ${bucket} is still public`);
 }
 
-/** The settings that an edge's record of a bucket lacks; see store/catalog/bucket-travel.ts. */
+/** The settings that an edge's record of a bucket lacks; see store/catalog/records/bucket.ts. */
 const unknownSettings = ['tagging', 'encryption', 'notification'];
 
 type Subject = {

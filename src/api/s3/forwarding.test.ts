@@ -12,7 +12,7 @@ import { seededRandom } from '../../base/random.ts';
 import { storeCredentials } from '../../store/access/credentials.ts';
 import { changeBucket } from '../../store/catalog/buckets.ts';
 import type { BucketSites } from '../../store/catalog/records/bucket-sites.ts';
-import { allParts } from '../../store/catalog/records/part.ts';
+import { allParts } from '../../store/catalog/uploads.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import { bucketRules } from './bucket-rules.ts';
 import type { Forward } from './forwarded-request.ts';

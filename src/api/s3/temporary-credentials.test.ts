@@ -13,8 +13,7 @@ import {
   issueTemporaryCredentials,
   type TemporaryCredentials,
 } from '../../store/access/temporary-credentials.ts';
-import { addAccessKey, changeAccessKey, removeAccessKey } from '../../store/catalog/access-keys.ts';
-import { roleId } from '../../store/catalog/records/access-key.ts';
+import { addAccessKey, changeAccessKey, removeAccessKey, roleId } from '../../store/catalog/access-keys.ts';
 
 let s3: TestS3Api;
 beforeAll(async () => {

@@ -8,7 +8,7 @@ import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BlockName } from '../../contracts/storage/block-name.ts';
 import type { BucketId } from '../../contracts/storage/ids.ts';
-import { type RecordKind, rangeOf } from '../../store/catalog/codec/keys.ts';
+import { type RecordKind, rangeOf } from '../../store/catalog/codec.ts';
 import { bucketCodec, bucketRange } from '../../store/catalog/records/bucket.ts';
 import { bucketOfVersion, type Content, versionCodec } from '../../store/catalog/records/version.ts';
 import { versionIdOf } from '../../store/catalog/stamps.ts';

@@ -1,8 +1,21 @@
 /** What a store remembers about one repository of backups. See backup/write-access.ts and backup/series.ts. */
 
-import { flagField, idField, listField, textField, uintField } from '../../store/catalog/codec/fields.ts';
-import { idKey, keyOf, rangeOf, terminator, textKey } from '../../store/catalog/codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  flagField,
+  idField,
+  idKey,
+  keyOf,
+  listField,
+  optional,
+  type RecordOf,
+  rangeOf,
+  required,
+  terminator,
+  textField,
+  textKey,
+  uintField,
+} from '../../store/catalog/codec.ts';
 import type { Put } from '../../store/kv/kv.ts';
 
 const fields = {

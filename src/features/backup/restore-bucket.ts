@@ -10,8 +10,15 @@ import { nameForRestore } from '../../contracts/admin/backup-service.ts';
 import { checkBucketName, refuseReservedName } from '../../contracts/s3/names.ts';
 import { codeOfClass } from '../../contracts/storage/erasure-code.ts';
 import { type BucketId, newId } from '../../contracts/storage/ids.ts';
-import { addBucket, changeBucket, findBucket, listBuckets } from '../../store/catalog/buckets.ts';
-import { findPlaceholder, isPlaceholder, removePlaceholder } from '../../store/catalog/placeholders.ts';
+import {
+  addBucket,
+  changeBucket,
+  findBucket,
+  findPlaceholder,
+  isPlaceholder,
+  listBuckets,
+  removePlaceholder,
+} from '../../store/catalog/buckets.ts';
 import { setQuota } from '../../store/catalog/quotas.ts';
 import {
   type BucketRecord,
@@ -20,8 +27,8 @@ import {
   bucketKey,
   classOf,
   lastingIdOf,
+  settingsUnder,
 } from '../../store/catalog/records/bucket.ts';
-import { settingsUnder } from '../../store/catalog/saved-settings.ts';
 import { readRecord, type Stored } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { codedPlacement } from '../../store/object/buckets.ts';

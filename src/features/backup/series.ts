@@ -10,7 +10,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import { dayMs } from '../../base/units.ts';
-import { rangeOf } from '../../store/catalog/codec/keys.ts';
+import { rangeOf } from '../../store/catalog/codec.ts';
 import { commitEach, readRecord, scanPages, scanRecords } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { idOfDocument } from './repository/documents.ts';

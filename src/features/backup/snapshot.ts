@@ -1,13 +1,16 @@
 /** A snapshot is one backup. Its document names the segments that hold the catalog's records. */
 import {
   bytesField,
+  defineRecord,
   enumField,
   listField,
+  optional,
+  type RecordOf,
   recordField,
+  required,
   textField,
   uintField,
-} from '../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../store/catalog/codec/record.ts';
+} from '../../store/catalog/codec.ts';
 
 const accountFields = {
   accountId: required(1, textField),

@@ -30,7 +30,7 @@ import {
 } from '../../contracts/checkpoints/commit-keys.ts';
 import type { CommitRequest } from '../../contracts/checkpoints/contract.ts';
 import { isFolderMarker } from '../../contracts/checkpoints/folder-marker.ts';
-import { planFences } from '../../store/catalog/fences.ts';
+import { planFences } from '../../store/catalog/app-locks.ts';
 import { findCurrent, stillCurrent } from '../../store/catalog/find-version.ts';
 import { type VersionRecord, versionCodec } from '../../store/catalog/records/version.ts';
 import { requireHome } from '../../store/catalog/replicated.ts';

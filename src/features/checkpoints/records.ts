@@ -1,8 +1,19 @@
 /** What the last pass over a bucket's checkpoints has found. Only `status` reads it; no deletion depends on it. */
 import type { BucketId } from '../../contracts/storage/ids.ts';
-import { enumField, idField, listField, recordField, textField, uintField } from '../../store/catalog/codec/fields.ts';
-import { idKey, keyOf, rangeOf } from '../../store/catalog/codec/keys.ts';
-import { defineRecord, type RecordOf, required } from '../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  enumField,
+  idField,
+  idKey,
+  keyOf,
+  listField,
+  type RecordOf,
+  rangeOf,
+  recordField,
+  required,
+  textField,
+  uintField,
+} from '../../store/catalog/codec.ts';
 
 const findingFields = {
   /** contracts/admin/checkpoint-status.ts explains the kinds. */

@@ -18,15 +18,19 @@ import { MiB } from '../../base/units.ts';
 import type { BucketId } from '../../contracts/storage/ids.ts';
 import {
   bytesField,
+  defineRecord,
   flagField,
   idField,
+  keyOf,
   listField,
+  optional,
+  type RecordOf,
   recordField,
+  required,
   textField,
+  textKey,
   uintField,
-} from '../../store/catalog/codec/fields.ts';
-import { keyOf, textKey } from '../../store/catalog/codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../store/catalog/codec/record.ts';
+} from '../../store/catalog/codec.ts';
 import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import { versionsIn } from '../../store/catalog/records/version.ts';
 import { deleteRange, readRecord } from '../../store/catalog/stored.ts';

@@ -1,7 +1,15 @@
 /** What is known about the queue of a webhook: how many events wait, why they do, and which were dropped. */
-import { textField, uintField } from '../../store/catalog/codec/fields.ts';
-import { keyOf, rangeOf, textKey } from '../../store/catalog/codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  keyOf,
+  optional,
+  type RecordOf,
+  rangeOf,
+  required,
+  textField,
+  textKey,
+  uintField,
+} from '../../store/catalog/codec.ts';
 
 const queueFields = {
   webhook: required(1, textField),

@@ -6,7 +6,7 @@ import type { JobRules, Round } from '../../base/jobs/runner.ts';
 import { systemRandom as random } from '../../base/random.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
 import type { Host } from '../../store/admin/feature.ts';
-import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
+import { RecentConfirmation } from '../../store/catalog/stored.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 
 const minuteMs = 60_000;

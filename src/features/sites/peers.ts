@@ -15,7 +15,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { concatBytes } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { KiB, MiB } from '../../base/units.ts';
-import type { RecordCodec } from '../../store/catalog/codec/record.ts';
+import type { RecordCodec } from '../../store/catalog/codec.ts';
 
 /** A site of the group. Its number is 1 to 255. A site that is rebuilt keeps its name and gets a new number. */
 export type Peer = { readonly name: string; readonly number: number };

@@ -13,7 +13,7 @@ import { Semaphore } from '../../base/async/semaphore.ts';
 import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { isSourceChanged } from '../../clients/transfer/source.ts';
 import { lastFilesAround } from '../../contracts/checkpoints/last-files/names.ts';
-import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
+import { RecentConfirmation } from '../../store/catalog/stored.ts';
 import type { Backlog, Due } from './backlog.ts';
 import type { TargetDependencies } from './dependencies.ts';
 import type { Destination } from './destination.ts';

@@ -15,11 +15,11 @@
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { dayMs } from '../../base/units.ts';
 import type { Content } from '../../clients/transfer/copy-version.ts';
-import type { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import { findReplaceable } from '../../store/catalog/find-version.ts';
 import type { TargetRecord } from '../../store/catalog/records/attachment.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
+import type { RecentConfirmation } from '../../store/catalog/stored.ts';
 import type { TargetDependencies } from './dependencies.ts';
 import type { Destination, Found, Write } from './destination.ts';
 import type { KeyRecords, Ledger } from './ledger.ts';

@@ -2,9 +2,20 @@
  * The state of each target: how far its copy has come, what it has under each key, and which keys must be compared
  * again.
  */
-import { enumField, flagField, listField, textField, uintField } from '../../store/catalog/codec/fields.ts';
-import { idKey, rangeOf, textKey } from '../../store/catalog/codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  enumField,
+  flagField,
+  idKey,
+  listField,
+  optional,
+  type RecordOf,
+  rangeOf,
+  required,
+  textField,
+  textKey,
+  uintField,
+} from '../../store/catalog/codec.ts';
 import { stateOfTarget } from '../../store/catalog/records/attachment.ts';
 
 /** All other records begin with the id of their target. */

@@ -10,7 +10,6 @@ import { dayMs, hourMs } from '../../base/units.ts';
 import { type TargetService, type TargetStatus, targetIssues } from '../../contracts/admin/target-service.ts';
 import type { Report } from '../../store/admin/feature.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
-import { absenceCheck } from '../../store/catalog/confirm-reads.ts';
 import {
   allTargets,
   type TargetChecks,
@@ -21,6 +20,7 @@ import {
 } from '../../store/catalog/records/attachment.ts';
 import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import {
+  absenceCheck,
   collectRecords,
   deleteRange,
   readRecord,

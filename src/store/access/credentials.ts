@@ -1,5 +1,4 @@
 /** The identity and the team of a request's sender, and the access keys that prove that identity. */
-
 import type { CallOptions } from '../../base/async/abort.ts';
 import { fromUtf8, hex, utf8 } from '../../base/bytes.ts';
 import { BoundedMap } from '../../base/collections/bounded-map.ts';
@@ -7,11 +6,16 @@ import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import type { Requester } from '../../base/teams/fair-shares.ts';
-import type { TeamLimits } from '../../base/teams/team.ts';
-import { anonymousTeam, type Membership } from '../../base/teams/team.ts';
+import { anonymousTeam, type Membership, type TeamLimits } from '../../base/teams/team.ts';
 import { type Policy, parseKeyPolicy } from '../../contracts/policy/policy.ts';
-import { findKeyChain } from '../catalog/access-keys.ts';
-import { type AccessKeyRecord, isRoleId, roleId, roleName, type TrustRecord } from '../catalog/records/access-key.ts';
+import {
+  type AccessKeyRecord,
+  findKeyChain,
+  isRoleId,
+  roleId,
+  roleName,
+  type TrustRecord,
+} from '../catalog/access-keys.ts';
 import type { Kv } from '../kv/kv.ts';
 
 /** The user of an access key, as named in policies, together with the policy that the operator gave the key. */

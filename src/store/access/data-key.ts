@@ -9,7 +9,6 @@
  *
  * docs/design/access.md has the reasons.
  */
-
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
 import { refuseUnexpandedSecret } from '../../base/config/unexpanded.ts';
@@ -18,10 +17,9 @@ import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
 import { isPlaceholder } from '../../contracts/s3/access-key-syntax.ts';
-import { changeAccessKey, isRefused, listAccessKeys } from '../catalog/access-keys.ts';
-import type { RecordCodec } from '../catalog/codec/record.ts';
-import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
-import { accessKeyCodec, accessKeyRange } from '../catalog/records/access-key.ts';
+import type { AccessKeyRecord } from '../catalog/access-keys.ts';
+import { accessKeyCodec, accessKeyRange, changeAccessKey, isRefused, listAccessKeys } from '../catalog/access-keys.ts';
+import type { RecordCodec } from '../catalog/codec.ts';
 import { allAttachments, allEdges, attachmentCodec, edgeCodec } from '../catalog/records/attachment.ts';
 import { type DataKeyRecord, dataKeyCodec, dataKeyKey, type Replacement } from '../catalog/records/data-key.ts';
 import { groupCodec, groupKey, groupSecretsLabel } from '../catalog/records/group.ts';

@@ -20,9 +20,8 @@ import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
-import { textField, uintField } from '../catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../catalog/codec/record.ts';
-import { isRoleId, roleId } from '../catalog/records/access-key.ts';
+import { isRoleId, roleId } from '../catalog/access-keys.ts';
+import { defineRecord, optional, type RecordOf, required, textField, uintField } from '../catalog/codec.ts';
 import type { AccessKey, Credential, Credentials, Identity, Session } from './credentials.ts';
 
 /**

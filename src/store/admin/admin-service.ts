@@ -14,7 +14,7 @@ import { withSystemDisks } from '../../contracts/admin/system-disk.ts';
 import { busiestTeams } from '../../contracts/admin/teams.ts';
 import { countLocks } from '../catalog/app-locks.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
-import { allParts, partCodec } from '../catalog/records/part.ts';
+import { allParts, partCodec } from '../catalog/uploads.ts';
 import type { NodeReport } from '../cluster/node-calls.ts';
 import { currentRelabeling } from '../cluster/topology.ts';
 import type { DatabaseMembers } from '../kv/members.ts';

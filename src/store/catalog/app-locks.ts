@@ -1,5 +1,5 @@
 /**
- * Grants, renews and releases the locks of applications. Each of these is one commit at the bucket's home.
+ * Grants, renews, releases and checks the locks of applications. Each change is one commit at the bucket's home.
  *
  * 1. A grant writes the lock's record, and takes the next token from the site's ledger.
  * 2. A renewal changes the record. The coordinator deletes a record that has not changed for its TTL.
@@ -7,17 +7,18 @@
  * 4. No other lock survives a move, a failover or a restore. The first request after that begins a new term, and closes
  *    the bucket to new grants with a lock that nobody renews. When that expires, every holder has noticed its loss.
  *
- * fences.ts checks tokens, and lock-tokens.ts explains why they increase.
+ * A write that carries a *fence* commits only while a lock has a certain token. The commit expects the lock's record,
+ * so no clock is involved (Martin Kleppmann, "How to do distributed locking", 2016). lock-tokens.ts explains why the
+ * tokens increase, even after a restore.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { compareBytes, successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { currentTeam } from '../../base/teams/current-team.ts';
-import type { Commit, Kv, Put } from '../kv/kv.ts';
-import { findBucket } from './buckets.ts';
-import { type Fence, isInForce, type LockState, readLock, requireHeld } from './fences.ts';
-import { grantorOf, nextTerm, termAfter, tokenAt, validityIn } from './lock-tokens.ts';
+import type { Commit, Expectation, Kv, Put } from '../kv/kv.ts';
+import { findBucket, listBuckets } from './buckets.ts';
+import { grantorOf, nextTerm, termAfter, tokenAt, tokenJumps, validityIn } from './lock-tokens.ts';
 import {
   type AppLockRecord,
   appLockCodec,
@@ -29,9 +30,10 @@ import {
   lockLedgerKey,
 } from './records/app-lock.ts';
 import { type BucketRecord, bucketCodec } from './records/bucket.ts';
-import { storeCodec, storeKey } from './records/store-entry.ts';
+import { allMissingMarks } from './records/history-mark.ts';
+import { readStore, type StoreEntry, storeCodec, storeKey } from './records/store-entry.ts';
 import { isReplicated, isStandby, requireHome } from './replicated.ts';
-import { asRead, commitEach, readRecord, type Stored, scanRecords, transact, unchanged } from './stored.ts';
+import { asRead, commitEach, emptyRange, readRecord, type Stored, scanRecords, transact, unchanged } from './stored.ts';
 
 /** `wallMs` must follow the system clock, because sites compare it. */
 export type LockCatalog = { readonly kv: Kv; readonly wallMs: Clock['wallMs'] };
@@ -180,6 +182,70 @@ export async function countLocks(kv: Kv, options: CallOptions): Promise<number> 
   return (await readLedger(kv, options)).record.held.reduce((sum, { count }) => sum + count, 0);
 }
 
+/** The name of a lock in the bucket of the request, and the token of one grant. */
+export type Fence = { readonly name: string; readonly token: number };
+
+/** What a decision about a lock rests on, apart from the bucket. `expect` says that nothing of it has changed. */
+export type LockState = {
+  readonly store: StoreEntry | undefined;
+  readonly lock: Stored<AppLockRecord> | undefined;
+  readonly expect: readonly Expectation[];
+};
+
+/** Rejects with `read_only` while the catalog is an old copy, because that may have forgotten grants. */
+export async function readLock(kv: Kv, { id }: BucketRecord, name: string, options: CallOptions): Promise<LockState> {
+  const key = appLockKey(id, name);
+  const [store, lock, missing] = await Promise.all([
+    readRecord(kv, storeCodec, storeKey, options),
+    readRecord(kv, appLockCodec, key, options),
+    kv.range({ ...allMissingMarks, limit: 1 }, options),
+  ]);
+  if (missing.entries.length > 0) {
+    const problem = 'Locks cannot be used while the catalog is an old copy; `copyset status` says what to do';
+    throw new CopysetError('read_only', problem, { details: { what: 'lock' } });
+  }
+  const expect = [asRead(storeKey, store), asRead(key, lock), emptyRange(allMissingMarks)];
+  return { store: store?.record, lock, expect };
+}
+
+/**
+ * Whether the lock is valid. A restore ends it, and so does a failover, unless that has lost nothing. The records of
+ * other locks only wait for their expiry.
+ */
+export function isInForce({ validity }: AppLockRecord, bucket: BucketRecord, store: StoreEntry | undefined): boolean {
+  const { catalog, epoch } = validityIn(store, bucket);
+  if (validity?.catalog !== catalog) return false;
+  return validity.epoch === epoch || (validity.epoch === epoch - 1 && bucket.sites?.losslessAt !== undefined);
+}
+
+/** Returns the lock if it has the token of the fence, and throws `precondition_failed` otherwise. */
+export function requireHeld({ store, lock }: LockState, bucket: BucketRecord, fence: Fence): Stored<AppLockRecord> {
+  if (lock?.record.token === fence.token && isInForce(lock.record, bucket, store)) return lock;
+  throw lockLost(fence);
+}
+
+export function lockLost({ name, token }: Fence): CopysetError {
+  return new CopysetError('precondition_failed', `Lock ${name} is no longer held with token ${token}`, {
+    details: { what: 'lock', condition: 'x-amz-meta-copyset-lock' },
+  });
+}
+
+/** Returns what a commit with these fences must expect, besides the bucket. Rejects if a lock was lost. */
+export async function planFences(
+  kv: Kv,
+  bucket: BucketRecord,
+  fences: readonly Fence[],
+  options: CallOptions,
+): Promise<Expectation[]> {
+  const expect: Expectation[] = [];
+  for (const fence of fences) {
+    const state = await readLock(kv, bucket, fence.name, options);
+    requireHeld(state, bucket, fence);
+    expect.push(...state.expect);
+  }
+  return expect;
+}
+
 type InTerm = { readonly bucket: Stored<BucketRecord>; readonly term: LockTerm; readonly state: LockState };
 
 /** Reads a bucket and one of its locks, and begins a term first if this catalog has none yet. */
@@ -292,4 +358,30 @@ function refuseAtLimit(ledger: LockLedger, { accessKey, maxLocks }: LockRequest)
     ? `The keys of this team hold ${ofTeam} locks, which is the limit; release some`
     : `This access key holds ${maxLocks} locks, which is the limit; release some, or use another key`;
   throw new CopysetError('request.too_large', message, { details: { what: 'lock' } });
+}
+
+/** Returns the highest token that the catalog knows, including those that other sites have recorded in buckets. */
+export async function readHighestToken(kv: Kv, options: CallOptions): Promise<number> {
+  const { tokenBase = 0 } = (await readStore(kv, options)).record;
+  const lastToken = (await readRecord(kv, lockLedgerCodec, lockLedgerKey, options))?.record.lastToken ?? 0;
+  const buckets = await listBuckets(kv, options);
+  return buckets.reduce((most, { lockTerm }) => Math.max(most, lockTerm?.reached ?? 0), Math.max(tokenBase, lastToken));
+}
+
+type Restore = {
+  readonly jump: keyof typeof tokenJumps;
+  readonly wallMs: number;
+  /** The highest token in the backup, unless the catalog has its records. */
+  readonly saved?: number | undefined;
+};
+
+/** Ends all locks, and makes the tokens of later locks and leases higher than those of the restored store. */
+export function raiseTokens(kv: Kv, { jump, wallMs, saved = 0 }: Restore, options: CallOptions): Promise<void> {
+  const attempt = async () => {
+    const store = await readStore(kv, options);
+    const tokenBase = Math.max(saved, await readHighestToken(kv, options), tokenAt(wallMs)) + tokenJumps[jump];
+    const put = [{ key: storeKey, value: storeCodec.encode({ ...store.record, tokenBase }) }];
+    return { commit: { expect: [unchanged(store)], put, isEssential: true }, value: undefined };
+  };
+  return transact(kv, attempt, options);
 }

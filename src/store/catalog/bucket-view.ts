@@ -15,7 +15,7 @@ import type { Random } from '../../base/random.ts';
 import { type BucketId, newId } from '../../contracts/storage/ids.ts';
 import { type Commit, type Kv, type Revision, withCommit } from '../kv/kv.ts';
 import { listBuckets } from './buckets.ts';
-import { keyPrefixes } from './codec/keys.ts';
+import { keyPrefixes } from './codec.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from './records/bucket.ts';
 import { type BucketChanges, bucketChangesCodec, bucketChangesKey } from './records/bucket-changes.ts';
 import { firstRecord, type KeyRange, readRecord, unchanged } from './stored.ts';

@@ -1,17 +1,18 @@
 /**
- * Creates, changes and deletes buckets. If deleting a bucket races with a write to it, exactly one of the two succeeds.
+ * Finds, lists, creates, changes and deletes buckets. Every write of an object expects its bucket's record, so if a
+ * deletion races with a write, exactly one of the two succeeds.
  */
 
+import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
-import { successor } from '../../base/bytes.ts';
+import { equalBytes, successor } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
 import type { BucketId, BucketIds } from '../../contracts/storage/ids.ts';
 import type { Commit, Expectation, Kv } from '../kv/kv.ts';
-import { planNewBucket, planRemovedBucket } from './bucket-count.ts';
-import { planKeptBucket } from './deleted-buckets.ts';
+import { planKeptBucket } from './kept.ts';
 import { appLocksIn } from './records/app-lock.ts';
 import {
   type BucketRecord,
@@ -21,6 +22,7 @@ import {
   listedBucketDecoder,
   tracksUsage,
 } from './records/bucket.ts';
+import { allBucketCounts, bucketCountCodec, bucketCountKey } from './records/bucket-count.ts';
 import { movePut } from './records/move.ts';
 import { versionsIn } from './records/version.ts';
 import { isReplicated } from './replicated.ts';
@@ -34,7 +36,7 @@ import {
   transact,
   unchanged,
 } from './stored.ts';
-import { removeUploadsOf } from './uploads.ts';
+import { removeUploadsOf, uploadsIn } from './uploads.ts';
 import { classesOfBucket } from './used-classes.ts';
 
 export function bucketExists(name: string): CopysetError {
@@ -274,4 +276,88 @@ export async function* scanBucketPage(kv: Kv, page = allBuckets, options: CallOp
     yield record;
     if (++count === limit) break;
   }
+}
+
+/**
+ * A bucket that the option `buckets` has created is a *placeholder* while it is empty. A new store has such buckets
+ * before an operator can restore it or join it to a group, so a placeholder gives way to a restored or replicated
+ * bucket of its name. Replication, locks of applications, quotas and open uploads all mean that somebody relies on this
+ * very bucket.
+ */
+export async function isPlaceholder(kv: Kv, bucket: BucketRecord, options: CallOptions): Promise<boolean> {
+  const { isFromOption, sites, lockTerm, quotaBytes, pendingQuotaBytes } = bucket;
+  if (isFromOption !== true || (sites ?? lockTerm ?? quotaBytes ?? pendingQuotaBytes) !== undefined) return false;
+  const uploads = await kv.range({ ...uploadsIn(bucket.id), limit: 1 }, options);
+  return uploads.entries.length === 0 && (await isEmpty(kv, bucket, options));
+}
+
+export async function withoutPlaceholders(kv: Kv, buckets: readonly BucketRecord[], options: CallOptions) {
+  const others: BucketRecord[] = [];
+  for (const bucket of buckets) if (!(await isPlaceholder(kv, bucket, options))) others.push(bucket);
+  return others;
+}
+
+/** Returns the bucket of this name if it is a placeholder. */
+export async function findPlaceholder(kv: Kv, name: string, options: CallOptions): Promise<BucketRecord | undefined> {
+  const bucket = (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
+  return bucket !== undefined && (await isPlaceholder(kv, bucket, options)) ? bucket : undefined;
+}
+
+/** Rejects with `not_empty` if a client has written to the bucket meanwhile. */
+export function removePlaceholder(kv: Kv, { name, id }: BucketRecord, { signal }: CallOptions): Promise<void> {
+  return removeBucket(kv, name, { signal, bucketIds: new Map([[name, id]]) });
+}
+
+/** The limit of buckets in a site, which is the default limit of an account in S3. */
+export const maxBuckets = 10_000;
+
+/**
+ * The commits that create and delete buckets also count them. Each changes one of these counters, so that concurrent
+ * commits rarely conflict. A client's bucket goes only into a counter that has less than its share of the limit, so
+ * clients on different nodes cannot exceed the limit together.
+ */
+export const counterCount = 16;
+
+type CountUpdate = Required<Pick<Commit, 'expect' | 'put' | 'delete'>>;
+type Counter = { readonly key: Uint8Array; readonly value: Uint8Array | undefined; readonly buckets: number };
+
+/** Only with `isLimited` is the bucket ever refused. Replicas, rejoins and restores must not depend on clients. */
+export async function planNewBucket(
+  kv: Kv,
+  id: BucketId,
+  { isLimited = false, ...options }: CallOptions & { readonly isLimited?: boolean },
+): Promise<CountUpdate> {
+  const counters = await readCounters(kv, options);
+  if (isLimited && counters.reduce((sum, { buckets }) => sum + buckets, 0) >= maxBuckets)
+    throw new CopysetError(
+      'request.too_large',
+      `The site has reached its limit of ${maxBuckets} buckets; delete one, or use prefixes in an existing bucket`,
+      { details: { reason: 'buckets' } },
+    );
+  const withRoom = counters.filter(({ buckets }) => buckets < maxBuckets / counterCount);
+  return planChange(withRoom.length > 0 ? withRoom : counters, id, 1);
+}
+
+export async function planRemovedBucket(kv: Kv, id: BucketId, options: CallOptions): Promise<CountUpdate> {
+  const used = (await readCounters(kv, options)).filter(({ buckets }) => buckets > 0);
+  return used.length > 0 ? planChange(used, id, -1) : { expect: [], put: [], delete: [] };
+}
+
+async function readCounters(kv: Kv, options: CallOptions): Promise<Counter[]> {
+  const { entries } = await kv.range({ ...allBucketCounts, limit: counterCount }, options);
+  return Array.from({ length: counterCount }, (_, at) => {
+    const key = bucketCountKey(at);
+    const value = entries.find((entry) => equalBytes(entry.key, key))?.value;
+    return { key, value, buckets: value === undefined ? 0 : bucketCountCodec.decode(value).buckets };
+  });
+}
+
+/** The id of the bucket is random, so it chooses the counter. */
+function planChange(counters: readonly Counter[], id: BucketId, change: 1 | -1): CountUpdate {
+  const { key, value, buckets } = present(counters[Number.parseInt(id.slice(-4), 16) % counters.length], 'a counter');
+  return {
+    expect: [value === undefined ? absent(key) : { kind: 'value', key, value }],
+    put: buckets + change > 0 ? [{ key, value: bucketCountCodec.encode({ buckets: buckets + change }) }] : [],
+    delete: buckets + change > 0 ? [] : [key],
+  };
 }

@@ -1,13 +1,12 @@
 /**
- * Says how much a version, an upload or a part counts against a quota: the size of its data or that of its record,
- * whichever is larger. So a quota bounds both, and all but tiny objects count with exactly their size.
+ * Says how much a version counts against a quota: the size of its data or that of its record, whichever is larger. So a
+ * quota bounds both, and all but tiny objects count with exactly their size. uploads.ts charges uploads and parts in
+ * the same way.
  *
  * The size of a record comes from a formula, because its encoding differs between sites, and changes in commits that do
  * not update the quota (`planRewrite`). The formula is frozen: a delete must give back what the write has taken.
  */
 import { KiB } from '../../base/units.ts';
-import type { PartRecord } from './records/part.ts';
-import type { UploadRecord } from './records/upload.ts';
 import { type VersionRecord, versionCodec } from './records/version.ts';
 
 /** This covers all fields of a bounded size, so changing an ACL or a lock never needs room. */
@@ -30,7 +29,7 @@ const described = ['key', 'metadata', 'tags', 'encryption', 'parts', ...headers]
 
 type Described = Pick<VersionRecord, 'key'> & Partial<Pick<VersionRecord, (typeof described)[number]>>;
 
-function recordBytesOf(record: Described): number {
+export function recordCharge(record: Described): number {
   const { key, metadata = {}, tags = {}, encryption, parts = 0 } = record;
   const entries = [...Object.entries(metadata), ...Object.entries(tags)];
   // The object's key is stored both in the record and in the record's key.
@@ -48,19 +47,10 @@ export type CountedVersion = Pick<VersionRecord, 'isDeleteMarker' | 'bytes' | 'c
 
 export function counted(version: ReturnType<typeof countedVersionDecoder.decode>): CountedVersion {
   const { isDeleteMarker, bytes, contentId } = version;
-  return { isDeleteMarker, bytes, contentId, recordBytes: recordBytesOf(version) };
+  return { isDeleteMarker, bytes, contentId, recordBytes: recordCharge(version) };
 }
 
 /** The result leaves out the data of a version with a content id, which is charged once (shared-content.ts). */
 export function versionCharge({ bytes, recordBytes, contentId }: CountedVersion): number {
   return contentId === undefined ? Math.max(bytes, recordBytes) : recordBytes;
-}
-
-/** The result leaves out the parts. */
-export function uploadCharge(upload: UploadRecord): number {
-  return recordBytesOf(upload) + Buffer.byteLength(upload.fence?.name ?? '');
-}
-
-export function partCharge({ key, bytes }: Pick<PartRecord, 'key' | 'bytes'>): number {
-  return Math.max(bytes, recordBytesOf({ key }));
 }

@@ -9,8 +9,7 @@ import type { Clock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { Commit, Entry, Kv, Put, RangeResult } from '../kv/kv.ts';
 import { untilAnswered } from '../kv/retried-reads.ts';
-import { keyPrefixes } from './codec/keys.ts';
-import { logCursorKey } from './records/bucket-log.ts';
+import { isCopied } from './history.ts';
 
 export type CopyOptions = CallOptions & {
   /** Called with the number of the source's entries that were read since the last call. */
@@ -54,23 +53,6 @@ function patiently<T>(call: () => Promise<T>, { clock, signal }: CopyOptions): P
 function compareKeys(left: Entry | undefined, right: Entry | undefined): number {
   if (left === undefined) return 1;
   return right === undefined ? -1 : compareBytes(left.key, right.key);
-}
-
-/**
- * Leases and damage belong to one database. So do the revisions in the records of replication; without those records,
- * the replicas of this site's buckets scan once. The positions of jobs may contain revisions too.
- */
-export function isCopied({ key }: Pick<Entry, 'key'>): boolean {
-  const prefix = String.fromCharCode(key[0] ?? 0);
-  const { lease, damage, linkReport, jobPosition } = keyPrefixes;
-  if (prefix === jobPosition) return false;
-  return prefix !== lease && prefix !== damage && prefix !== linkReport && !equalBytes(key, logCursorKey);
-}
-
-/** A restore also leaves out cursors and the records of repositories, whose revisions mean nothing in its catalog. */
-export function isRestored({ key }: Pick<Entry, 'key'>): boolean {
-  const prefix = String.fromCharCode(key[0] ?? 0);
-  return isCopied({ key }) && prefix !== keyPrefixes.cursor && prefix !== keyPrefixes.repository;
 }
 
 /** Reads the entries that are copied, in key order and one page ahead. */

@@ -1,7 +1,14 @@
-/** The transactions on the marks of the catalog's history. maintenance/catalog-history.ts explains their purpose. */
+/**
+ * Says which records a copy of the catalog has, and whether a catalog is an old copy.
+ *
+ * A process adds a *mark* to the catalog soon after it has changed something that matters, so a catalog that lacks a
+ * known mark has lost commits. maintenance/catalog-history.ts explains how the marks are written and checked.
+ */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { Commit, Kv, Put, Revision } from '../kv/kv.ts';
-import { keyPrefixes, type RecordKind } from './codec/keys.ts';
+import { equalBytes } from '../../base/bytes.ts';
+import type { Commit, Entry, Kv, Put, Revision } from '../kv/kv.ts';
+import { keyPrefixes, type RecordKind } from './codec.ts';
+import { logCursorKey } from './positions.ts';
 import {
   allMissingMarks,
   type HistoryMark,
@@ -12,6 +19,25 @@ import {
 } from './records/history-mark.ts';
 import { allTrash } from './records/trash.ts';
 import { absent, asRead, readRecord, scanRecords, unchanged } from './stored.ts';
+
+/**
+ * Whether a copy of the catalog in another database gets this record.
+ *
+ * Leases and damage belong to one database. So do the revisions in the records of replication; without those records,
+ * the replicas of this site's buckets scan once. The positions of jobs may contain revisions too.
+ */
+export function isCopied({ key }: Pick<Entry, 'key'>): boolean {
+  const prefix = String.fromCharCode(key[0] ?? 0);
+  const { lease, damage, linkReport, jobPosition } = keyPrefixes;
+  if (prefix === jobPosition) return false;
+  return prefix !== lease && prefix !== damage && prefix !== linkReport && !equalBytes(key, logCursorKey);
+}
+
+/** A restore also leaves out cursors and the records of repositories, whose revisions mean nothing in its catalog. */
+export function isRestored({ key }: Pick<Entry, 'key'>): boolean {
+  const prefix = String.fromCharCode(key[0] ?? 0);
+  return isCopied({ key }) && prefix !== keyPrefixes.cursor && prefix !== keyPrefixes.repository;
+}
 
 /** The records whose loss matters. An idle store still writes others, such as heartbeats and volume positions. */
 const lastingKinds: readonly RecordKind[] = [

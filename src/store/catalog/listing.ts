@@ -9,11 +9,9 @@ import { prefixEnd, successor, utf8 } from '../../base/bytes.ts';
 import { MiB } from '../../base/units.ts';
 import type { UploadId } from '../../contracts/storage/ids.ts';
 import type { Kv, Revision } from '../kv/kv.ts';
-import { idKey, keyOf } from './codec/keys.ts';
-import type { RecordDecoder } from './codec/record.ts';
+import { idKey, keyOf, type RecordDecoder } from './codec.ts';
 import { findVersion, mayHaveSeveralNulls } from './find-version.ts';
 import type { BucketRecord } from './records/bucket.ts';
-import { type UploadRecord, uploadCodec, uploadKey } from './records/upload.ts';
 import {
   type ListedVersion,
   listedVersionDecoder,
@@ -23,6 +21,7 @@ import {
   versionKey,
 } from './records/version.ts';
 import { parseVersionId, realIdOf, versionIdOf } from './stamps.ts';
+import { type UploadRecord, uploadCodec, uploadKey } from './uploads.ts';
 
 type Grouping = { readonly prefix: string; readonly delimiter: string };
 

@@ -7,14 +7,10 @@
  *
  * See docs/design/commits.md.
  */
-import type { CallOptions } from '../../base/async/abort.ts';
-import type { Kv } from '../kv/kv.ts';
-import { listBuckets } from './buckets.ts';
-import { type LockTerm, lockLedgerCodec, lockLedgerKey } from './records/app-lock.ts';
+import type { LockTerm } from './records/app-lock.ts';
 import type { BucketRecord } from './records/bucket.ts';
-import { readStore, type StoreEntry, storeCodec, storeKey } from './records/store-entry.ts';
+import type { StoreEntry } from './records/store-entry.ts';
 import { stampsPerMs } from './stamps.ts';
-import { readRecord, transact, unchanged } from './stored.ts';
 
 /**
  * The first jump equals 70 minutes: half of it covers `maxUnrecorded`, and half of it clocks that disagree. Each other
@@ -57,30 +53,4 @@ type Grant = { readonly token: number; readonly ttlMs: number; readonly wallMs: 
 export function termAfter(term: LockTerm, { token, ttlMs, wallMs }: Grant): LockTerm {
   if (ttlMs <= term.longestTtlMs && token <= Math.max(term.reached, tokenAt(wallMs)) + maxUnrecorded) return term;
   return { ...term, reached: token, longestTtlMs: Math.max(term.longestTtlMs, ttlMs) };
-}
-
-/** Returns the highest token that the catalog knows, including those that other sites have recorded in buckets. */
-export async function readHighestToken(kv: Kv, options: CallOptions): Promise<number> {
-  const { tokenBase = 0 } = (await readStore(kv, options)).record;
-  const lastToken = (await readRecord(kv, lockLedgerCodec, lockLedgerKey, options))?.record.lastToken ?? 0;
-  const buckets = await listBuckets(kv, options);
-  return buckets.reduce((most, { lockTerm }) => Math.max(most, lockTerm?.reached ?? 0), Math.max(tokenBase, lastToken));
-}
-
-type Restore = {
-  readonly jump: keyof typeof tokenJumps;
-  readonly wallMs: number;
-  /** The highest token in the backup, unless the catalog has its records. */
-  readonly saved?: number | undefined;
-};
-
-/** Ends all locks, and makes the tokens of later locks and leases higher than those of the restored store. */
-export function raiseTokens(kv: Kv, { jump, wallMs, saved = 0 }: Restore, options: CallOptions): Promise<void> {
-  const attempt = async () => {
-    const store = await readStore(kv, options);
-    const tokenBase = Math.max(saved, await readHighestToken(kv, options), tokenAt(wallMs)) + tokenJumps[jump];
-    const put = [{ key: storeKey, value: storeCodec.encode({ ...store.record, tokenBase }) }];
-    return { commit: { expect: [unchanged(store)], put, isEssential: true }, value: undefined };
-  };
-  return transact(kv, attempt, options);
 }

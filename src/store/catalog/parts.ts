@@ -3,18 +3,28 @@
  * quota of their bucket from the commit that records them until the commit that ends the upload.
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { Kv, Put } from '../kv/kv.ts';
-import { findBucket, listBuckets, reloadBucket } from './buckets.ts';
-import { partCharge, uploadCharge } from './charges.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { Kv } from '../kv/kv.ts';
+import { reloadBucket } from './buckets.ts';
 import { planUsage } from './quotas.ts';
 import type { BucketRecord } from './records/bucket.ts';
-import { type PartRecord, partCodec, partKey } from './records/part.ts';
-import { type UploadRecord, uploadCodec, uploadKey, uploadsIn } from './records/upload.ts';
-import { isPassive, isStandby, requireSiteOfUploads } from './replicated.ts';
+import { requireSiteOfUploads } from './replicated.ts';
 import type { Stamps } from './stamps.ts';
-import { asRead, maxAttempts, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
-import { chargeWithParts, markCompleting, noUpload, reloadUpload, removeParts } from './uploads.ts';
+import { asRead, maxAttempts, readRecord, type Stored, unchanged } from './stored.ts';
+import {
+  chargeWithParts,
+  markCompleting,
+  type PartRecord,
+  partCharge,
+  partCodec,
+  partKey,
+  reloadUpload,
+  reopenPut,
+  type UploadRecord,
+  uploadCharge,
+  uploadCodec,
+  uploadKey,
+} from './uploads.ts';
 import { type PlacementGuard, resumeWrites, stillPlaced } from './versions.ts';
 
 type NewUpload = { readonly bucket: Stored<BucketRecord>; readonly upload: UploadRecord; readonly stamps: Stamps };
@@ -83,13 +93,6 @@ async function planPartUsage(
   return { expect: [asRead(key, replaced), ...expect], put };
 }
 
-/** Returns what the commit of a part must write besides the part. */
-export function reopenPut({ key, record }: Stored<UploadRecord>): Put[] {
-  if (record.isCompleting !== true) return [];
-  const reopened = (record.reopened ?? 0) + 1;
-  return [{ key, value: uploadCodec.encode({ ...record, isCompleting: undefined, reservedId: undefined, reopened }) }];
-}
-
 /** Aborts the upload. Its parts still reference their blocks until `removeParts` is called. `check` may refuse that. */
 export async function removeUpload(
   kv: Kv,
@@ -113,42 +116,6 @@ export async function removeUpload(
     if (result.failed === 1) bucket = await reloadBucket(kv, bucket, options);
   }
   throw tooManyConflicts(`abort upload ${upload.record.id}`);
-}
-
-/**
- * Aborts the uploads that cannot be completed any more, because this site no longer accepts writes to their bucket. A
- * standby keeps those whose ends it will find in the bucket's log.
- */
-export async function abortStrandedUploads(kv: Kv, stamps: Stamps, options: CallOptions = {}): Promise<void> {
-  const isStranded = (bucket: BucketRecord, { isLogged }: UploadRecord) =>
-    isPassive(bucket) && !(isStandby(bucket) && isLogged === true);
-  for (const bucket of (await listBuckets(kv, options)).filter(isPassive))
-    await abortUploadsIf(kv, { bucket, stamps, isDue: isStranded }, options);
-}
-
-type Selection = {
-  readonly bucket: BucketRecord;
-  readonly stamps: Stamps;
-  /** Gets the bucket as the commit expects it, because this site may have begun to accept writes meanwhile. */
-  readonly isDue: (bucket: BucketRecord, upload: UploadRecord) => boolean;
-};
-
-/** Aborts those uploads of a bucket that are due, and deletes their parts. */
-export async function abortUploadsIf(kv: Kv, selection: Selection, options: CallOptions): Promise<void> {
-  const { stamps, isDue } = selection;
-  const { id, name } = selection.bucket;
-  for await (const upload of scanRecords(kv, uploadCodec, uploadsIn(id), options)) {
-    if (!isDue(selection.bucket, upload.record)) continue;
-    const check = (now: BucketRecord) => {
-      if (now.id !== id || !isDue(now, upload.record)) throw noUpload(upload.record.id);
-    };
-    try {
-      await removeUpload(kv, { bucket: await findBucket(kv, name, options), upload, stamps, check }, options);
-      await removeParts(kv, upload.record.id, options);
-    } catch (error) {
-      if (!isCopysetError(error, 'not_found')) throw error;
-    }
-  }
 }
 
 function tooManyConflicts(what: string): CopysetError {

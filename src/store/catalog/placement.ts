@@ -4,7 +4,7 @@ import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import type { ClassLayout } from '../layout/layout.ts';
-import { uintField } from './codec/fields.ts';
+import { uintField } from './codec.ts';
 import {
   allEpochs,
   allLayouts,

@@ -9,11 +9,11 @@ import { type EventCause, eventPuts } from './events.ts';
 import { breaksCompliance, refuseLocked } from './object-lock.ts';
 import { planUsage } from './quotas.ts';
 import { type BucketRecord, tracksUsage } from './records/bucket.ts';
-import { finishedUploadKey } from './records/finished-upload.ts';
-import { tombstoneKey, tombstonePut } from './records/tombstone.ts';
 import {
   type Content,
   siteNumberOf,
+  tombstoneKey,
+  tombstonePut,
   type VersionName,
   type VersionRecord,
   versionCodec,
@@ -22,6 +22,7 @@ import {
 import { isReplicated, requireHome } from './replicated.ts';
 import type { Stamps } from './stamps.ts';
 import { absent, type Stored, unchanged } from './stored.ts';
+import { finishedUploadKey } from './uploads.ts';
 import { recordKeyUse } from './used-keys.ts';
 
 type Rules = {

@@ -13,7 +13,7 @@ import { CopysetError } from '../../base/errors.ts';
 import type { Commit, Expectation, Kv, Revision } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
 import { type CountedVersion, counted, countedVersionDecoder } from './charges.ts';
-import { openCursor, removeCursor } from './cursors.ts';
+import { openCursor, removeCursor } from './positions.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import {
   quotaCountCodec,

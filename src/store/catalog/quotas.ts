@@ -32,13 +32,12 @@ import {
 import { type BucketRecord, bucketCodec, bucketKey } from './records/bucket.ts';
 import { quotaCountKey } from './records/quota-count.ts';
 import { type QuotaShare, quotaShareCount, quotaShareKeys } from './records/quota-share.ts';
-import { uploadCodec, uploadsIn } from './records/upload.ts';
 import type { VersionRecord } from './records/version.ts';
 import { requireHome } from './replicated.ts';
 import { planCharge, removeContentCounts } from './shared-content.ts';
 import type { Stamps } from './stamps.ts';
 import { type Stored, scanRecords, transact, unchanged } from './stored.ts';
-import { chargeWithParts } from './uploads.ts';
+import { chargeWithParts, uploadCodec, uploadsIn } from './uploads.ts';
 
 export type Usage = { readonly bytes: number; readonly objects: number };
 

@@ -5,7 +5,7 @@
 
 import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import type { Commit, CommitResult, Entry } from '../kv/kv.ts';
-import { keyPrefixes } from './codec/keys.ts';
+import { keyPrefixes } from './codec.ts';
 
 const { bucket, accessKey } = keyPrefixes;
 const cachedKinds: readonly string[] = [bucket, accessKey];

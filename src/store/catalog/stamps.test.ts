@@ -8,7 +8,7 @@ import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { addBucket, changeBucket, findBucket } from './buckets.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
-import { tombstoneKey } from './records/tombstone.ts';
+import { tombstoneKey } from './records/version.ts';
 import { continueStamps, realIdOf, Stamps, versionIdOf } from './stamps.ts';
 import { deleteMarker, putVersion, removeVersion } from './versions.ts';
 

@@ -15,7 +15,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { areSameLimits, type TeamLimits } from '../../base/teams/team.ts';
 import type { CommitResult, Kv } from '../kv/kv.ts';
-import { type AccessKeyRecord, accessKeyCodec, accessKeyRange } from './records/access-key.ts';
+import { type AccessKeyRecord, accessKeyCodec, accessKeyRange } from './access-keys.ts';
 import { maxAttempts, type Stored, scanRecords, transact, unchanged } from './stored.ts';
 
 type StoredKey = Stored<AccessKeyRecord>;

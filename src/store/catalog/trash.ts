@@ -6,7 +6,6 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex, successor } from '../../base/bytes.ts';
 import type { Kv, Revision } from '../kv/kv.ts';
-import { repairCodec, repairKey } from './records/repair-entry.ts';
 import {
   allTrash,
   blockOfTrashKey,
@@ -15,6 +14,7 @@ import {
   trashCodec,
   trashKey,
 } from './records/trash.ts';
+import { repairCodec, repairKey } from './repair-queue.ts';
 import { absent, commitEach, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
 
 export type TrashEntry = Stored<TrashRecord> & {

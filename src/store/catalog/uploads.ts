@@ -1,21 +1,155 @@
-/** The records of multipart uploads. A part references its blocks as soon as its record is committed. */
+/**
+ * The records of multipart uploads and of their parts, with the functions that read and remove them.
+ *
+ * A part references its blocks as soon as its record is committed. A completion or an abort first marks the upload, and
+ * then reads the parts. A part that arrives in between reopens the upload, so the other request reads them again. The
+ * result of a completion stays for a day. parts.ts has the transactions that also update a quota.
+ */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { equalBytes, successor } from '../../base/bytes.ts';
+import { equalBytes, hex, successor, utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { BucketId, UploadId } from '../../contracts/storage/ids.ts';
+import { sha256 } from '../../base/hash/hash.ts';
+import { dayMs, hourMs } from '../../base/units.ts';
+import { cannedAcls } from '../../contracts/s3/acl.ts';
+import { type BucketId, idBytes, type UploadId } from '../../contracts/storage/ids.ts';
 import type { Commit, Kv, Put } from '../kv/kv.ts';
-import { partCharge, uploadCharge } from './charges.ts';
-import { type BucketRecord, bucketCodec, bucketKey } from './records/bucket.ts';
+import { recordCharge } from './charges.ts';
 import {
-  allFinishedUploads,
-  type FinishedUploadRecord,
-  finishedUploadCodec,
-  finishedUploadKey,
-} from './records/finished-upload.ts';
-import { type PartRecord, partCodec, partKey, partsOf } from './records/part.ts';
-import { type UploadRecord, uploadCodec, uploadKey, uploadsIn } from './records/upload.ts';
+  blockRefField,
+  bytesField,
+  checksumField,
+  checksumKindField,
+  checksumTypeField,
+  defineRecord,
+  enumField,
+  flagField,
+  idField,
+  idKey,
+  keyOf,
+  listField,
+  optional,
+  type RecordOf,
+  rangeOf,
+  recordField,
+  required,
+  terminator,
+  textField,
+  textMapField,
+  uint16Key,
+  uintField,
+} from './codec.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from './records/bucket.ts';
+import { encryptionField } from './records/encryption.ts';
+import { versionLockField } from './records/object-lock.ts';
 import { type VersionRecord, versionCodec } from './records/version.ts';
+import { isReplicated, sourcesOf } from './replicated.ts';
 import { commitEach, readRecord, type Stored, scanPages, scanRecords, transact, unchanged } from './stored.ts';
+
+const fenceFields = { name: required(1, textField), token: required(2, uintField) };
+
+const reservedIdFields = { stamp: required(1, uintField), site: required(2, uintField) };
+
+/** A multipart upload that is neither completed nor aborted. */
+const uploadFields = {
+  id: required(1, idField<UploadId>()),
+  bucketId: required(2, idField<BucketId>()),
+  key: required(3, textField),
+  startedAtMs: required(4, uintField),
+  metadata: required(5, textMapField),
+  contentType: optional(6, textField),
+  contentEncoding: optional(7, textField),
+  cacheControl: optional(8, textField),
+  contentDisposition: optional(9, textField),
+  contentLanguage: optional(10, textField),
+  expires: optional(11, textField),
+  tags: optional(12, textMapField),
+  /** The checksum algorithm that the parts use. */
+  checksumKind: optional(13, checksumKindField),
+  checksumType: optional(14, checksumTypeField),
+  /**
+   * Set while the upload is being completed or aborted. A part that arrives during that time clears the flag, which
+   * reopens the upload.
+   */
+  isCompleting: optional(15, flagField),
+  /**
+   * How often a part has reopened the upload. Without this counter, a second completion could restore the earlier bytes
+   * of this record, and a completion that had read an outdated list of parts would succeed.
+   */
+  reopened: optional(16, uintField),
+  /** The canned ACL of the resulting object. The default is `private`. */
+  acl: optional(17, enumField(cannedAcls)),
+  /** The placement class of all parts, which is the class that the bucket had when the upload began. */
+  classId: optional(18, uintField),
+  websiteRedirect: optional(19, textField),
+  /** Only the server itself may store parts and complete the upload. */
+  isInternal: optional(20, flagField),
+  /** The upload and its new parts go into the bucket's log, because the bucket has or had a standby. */
+  isLogged: optional(21, flagField),
+  /** A standby has lacked the upload, so the log gets every change of this record. */
+  isResent: optional(22, flagField),
+  /** The version id that completions announce to their clients, so that a repeated one announces the same. */
+  reservedId: optional(25, recordField(defineRecord('reserved id', 1, reservedIdFields))),
+  /** The upload can be completed only while this lock is held. */
+  fence: optional(30, recordField(defineRecord('fence', 1, fenceFields))),
+  /** The retention and the legal hold of the resulting object. */
+  lock: optional(45, versionLockField),
+  /** All parts are encrypted with the content key in this field. */
+  encryption: optional(40, encryptionField),
+};
+
+export type UploadRecord = RecordOf<typeof uploadFields>;
+export const uploadCodec = defineRecord('upload', 1, uploadFields);
+
+export function uploadKey(bucket: BucketId, key: string, id: UploadId): Uint8Array {
+  return keyOf('upload', idKey(bucket), utf8(key), terminator, idKey(id));
+}
+
+/** All uploads in a bucket, or those whose key starts with `prefix`. */
+export function uploadsIn(bucket: BucketId, prefix = ''): { from: Uint8Array; to: Uint8Array } {
+  return rangeOf('upload', idKey(bucket), utf8(prefix));
+}
+
+export const allUploads = rangeOf('upload');
+
+/** A part of a multipart upload. It references its blocks until the upload is completed or aborted. */
+const partFields = {
+  uploadId: required(1, idField<UploadId>()),
+  bucketId: required(2, idField<BucketId>()),
+  /** The object key, needed to find the upload. */
+  key: required(3, textField),
+  number: required(4, uintField),
+  bytes: required(5, uintField),
+  etag: required(6, textField),
+  modifiedAtMs: required(7, uintField),
+  classId: required(8, uintField),
+  blocks: required(9, listField(blockRefField)),
+  manifest: optional(10, blockRefField),
+  manifestDepth: optional(11, uintField),
+  checksum: optional(12, checksumField),
+  /** The part has data of another site, and belongs to no upload; see features/sites/blocks/early-parts.ts. */
+  isEarly: optional(13, flagField),
+  /** The early part belongs to a version that its source has committed. */
+  isOfVersion: optional(14, flagField),
+  /** The same as in the upload. */
+  isLogged: optional(15, flagField),
+  /** The source has announced this early part for an upload that is still open there. */
+  isAnnounced: optional(16, flagField),
+  /** The CRC64NVME from which the default checksum of the object is computed. Clients do not see it. */
+  crc64: optional(20, bytesField),
+};
+
+export type PartRecord = RecordOf<typeof partFields>;
+export const partCodec = defineRecord('part', 1, partFields);
+
+export function partKey(upload: UploadId, number: number): Uint8Array {
+  return keyOf('part', idKey(upload), uint16Key(number));
+}
+
+export function partsOf(upload: UploadId): { from: Uint8Array; to: Uint8Array } {
+  return rangeOf('part', idKey(upload));
+}
+
+export const allParts = rangeOf('part');
 
 export async function findUpload(
   kv: Kv,
@@ -78,6 +212,13 @@ export function markCompleting(
   );
 }
 
+/** Returns what the commit of a part must write besides the part. */
+export function reopenPut({ key, record }: Stored<UploadRecord>): Put[] {
+  if (record.isCompleting !== true) return [];
+  const reopened = (record.reopened ?? 0) + 1;
+  return [{ key, value: uploadCodec.encode({ ...record, isCompleting: undefined, reservedId: undefined, reopened }) }];
+}
+
 /** Ends the uploads of a bucket that was deleted, by default all of them. */
 export async function removeUploadsOf(
   kv: Kv,
@@ -99,6 +240,15 @@ export async function uploadedBytes(kv: Kv, upload: UploadId, options: CallOptio
   let bytes = 0;
   for await (const { record } of scanRecords(kv, partSizeDecoder, partsOf(upload), options)) bytes += record.bytes;
   return bytes;
+}
+
+/** Returns what the upload counts against a quota without its parts. Like all of charges.ts, the formula is frozen. */
+export function uploadCharge(upload: UploadRecord): number {
+  return recordCharge(upload) + Buffer.byteLength(upload.fence?.name ?? '');
+}
+
+export function partCharge({ key, bytes }: Pick<PartRecord, 'key' | 'bytes'>): number {
+  return Math.max(bytes, recordCharge({ key }));
 }
 
 /** Returns what the upload and its parts count against a quota. */
@@ -144,6 +294,32 @@ export async function removeParts(
   }
 }
 
+/**
+ * The result of a completed multipart upload. It is stored for a day, so that a client that missed the response can
+ * repeat the request. A different completion of the same upload is rejected.
+ */
+const finishedFields = {
+  uploadId: required(1, idField<UploadId>()),
+  bucketId: required(2, idField<BucketId>()),
+  key: required(3, textField),
+  finishedAtMs: required(4, uintField),
+  /** SHA-256 of the completion request. */
+  request: required(5, bytesField),
+  /** The record of the resulting version, without its blocks and the digests of its parts. */
+  version: required(6, bytesField),
+  /** Policies judge a repeated completion by the upload's settings, as they judged the first one. */
+  upload: optional(7, recordField(uploadCodec)),
+};
+
+export type FinishedUploadRecord = RecordOf<typeof finishedFields>;
+export const finishedUploadCodec = defineRecord('finished upload', 1, finishedFields);
+
+export function finishedUploadKey(upload: UploadId): Uint8Array {
+  return keyOf('finished', idKey(upload));
+}
+
+export const allFinishedUploads = rangeOf('finished');
+
 /** The result of an upload that was completed in the last day. */
 export async function findFinishedUpload(
   kv: Kv,
@@ -175,4 +351,43 @@ export async function expireFinishedUploads(kv: Kv, beforeMs: number, options: C
     const deletions = expired.map(({ key }) => ({ delete: [key] }));
     await commitEach(kv, deletions, options);
   }
+}
+
+/**
+ * An *early part* has data that a replica has received before it commits the version;
+ * features/sites/blocks/early-parts.ts explains its kinds. This is how long one is kept. Each expires by its own age,
+ * or a client could keep any amount of data by aborting uploads of one key again and again. A version that the source
+ * has committed can need days to cross a slow link.
+ */
+export const earlyPartsMs = { ofOpenWrite: dayMs, ofVersion: 7 * dayMs, ifSpaceIsNeeded: hourMs } as const;
+
+/** Returns milliseconds since the part was written. `bucket` is undefined if the part's bucket is gone. */
+export function lifetimeOfEarlyPart(
+  part: PartRecord,
+  { bucket, isSpaceNeeded }: { readonly bucket: BucketRecord | undefined; readonly isSpaceNeeded: boolean },
+): number {
+  const sites = bucket !== undefined && isReplicated(bucket) ? bucket.sites : undefined;
+  if (part.isAnnounced === true) {
+    // Only the link that has brought the part can hear that its upload has ended.
+    const isItsSource = (source: string) => idOfAnnounced({ ...part, source }) === part.uploadId;
+    return !isSpaceNeeded && sites !== undefined && sourcesOf(sites).some(isItsSource) ? earlyPartsMs.ofOpenWrite : 0;
+  }
+  if (sites === undefined) return earlyPartsMs.ifSpaceIsNeeded;
+  if (part.isOfVersion === true) return earlyPartsMs.ofVersion;
+  return isSpaceNeeded ? earlyPartsMs.ifSpaceIsNeeded : earlyPartsMs.ofOpenWrite;
+}
+
+/** The uploads that one source has announced for a bucket, or only the one with the id `upload`. */
+export type Announced = {
+  readonly bucketId: BucketId;
+  readonly source: string;
+  readonly upload?: UploadId | undefined;
+};
+
+export function idOfAnnounced({ bucketId, source }: Announced): UploadId {
+  return hex(earlyPartDigest(['announced', bucketId, source])) as UploadId;
+}
+
+export function earlyPartDigest(words: readonly unknown[]): Uint8Array {
+  return sha256(utf8(words.join(' '))).subarray(0, idBytes);
 }

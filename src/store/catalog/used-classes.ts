@@ -7,7 +7,7 @@ import type { ClassId } from '../../contracts/storage/block-address.ts';
 import type { Kv } from '../kv/kv.ts';
 import { type BucketRecord, classOf } from './records/bucket.ts';
 import { allMoves, moveCodec, moveKey } from './records/move.ts';
-import { allUploads, uploadCodec, uploadsIn } from './records/upload.ts';
+import { allUploads, uploadCodec, uploadsIn } from './uploads.ts';
 
 /** A bucket with more open uploads is assumed to have some in each of its former classes. */
 const maxUploads = 500;

@@ -4,9 +4,7 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Expectation, Kv } from '../kv/kv.ts';
-import { listField, textField, uintField } from './codec/fields.ts';
-import { keyOf } from './codec/keys.ts';
-import { decodeOnce, defineRecord, optional, required } from './codec/record.ts';
+import { decodeOnce, defineRecord, keyOf, listField, optional, required, textField, uintField } from './codec.ts';
 import type { EncryptionRecord } from './records/encryption.ts';
 import { asRead, readRecord, transact, unchanged } from './stored.ts';
 

@@ -12,15 +12,15 @@ import { CopysetError } from '../../base/errors.ts';
 import type { WriteOrigin } from '../../contracts/s3/notifications.ts';
 import type { VersionLock } from '../../contracts/s3/object-lock.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
+import { type Fence, planFences } from './app-locks.ts';
 import { reloadBucket } from './buckets.ts';
-import { hiddenByConflict } from './conflicts.ts';
 import { type EventCause, removalEvent } from './events.ts';
-import { type Fence, planFences } from './fences.ts';
 import {
   type Found,
   findCurrent,
   findNullVersions,
   findVersion,
+  hiddenByConflict,
   keepsVersions,
   maxFoundNulls,
   maxNullStampAfter,
@@ -32,8 +32,7 @@ import { endPause, isQuotaError } from './quotas.ts';
 import { type BucketRecord, classOf } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
 import { movePut } from './records/move.ts';
-import { tombstoneKey } from './records/tombstone.ts';
-import type { Content, VersionRecord } from './records/version.ts';
+import { type Content, tombstoneKey, type VersionRecord } from './records/version.ts';
 import { isReplicated, requireHome, requireWriter } from './replicated.ts';
 import { ifUsable, type ReservedId } from './reserved-id.ts';
 import type { Stamp, Stamps } from './stamps.ts';

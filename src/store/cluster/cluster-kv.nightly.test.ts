@@ -6,7 +6,7 @@ import { systemClock } from '../../base/clock.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { systemRandom } from '../../base/random.ts';
 import { newId, type ProcessId } from '../../contracts/storage/ids.ts';
-import { keyPrefixes } from '../catalog/codec/keys.ts';
+import { keyPrefixes } from '../catalog/codec.ts';
 import { openEtcdKv } from '../kv/etcd/etcd-kv.ts';
 import { joinCluster } from './join.ts';
 

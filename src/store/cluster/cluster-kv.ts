@@ -8,7 +8,7 @@ import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
 import { idBytes } from '../../contracts/storage/ids.ts';
-import { keyPrefixes } from '../catalog/codec/keys.ts';
+import { keyPrefixes } from '../catalog/codec.ts';
 import type { Lease } from '../catalog/lease.ts';
 import { LeasedKv, withRoomForOneOperation } from '../catalog/leased-kv.ts';
 import { RecordCache } from '../catalog/record-cache.ts';

@@ -10,7 +10,7 @@ import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
-import { AbandonedCursors } from '../catalog/cursors.ts';
+import { AbandonedCursors } from '../catalog/positions.ts';
 import { LockExpiry } from '../object/app-locks.ts';
 import type { OpenVolume } from '../replica/change-volumes.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';

@@ -8,7 +8,7 @@ import { JobRunner } from '../../base/jobs/runner.ts';
 import { silentLog as log } from '../../base/observe/log.ts';
 import { systemRandom as random } from '../../base/random.ts';
 import { newId, type VolumeId } from '../../contracts/storage/ids.ts';
-import { keyOf } from '../catalog/codec/keys.ts';
+import { keyOf } from '../catalog/codec.ts';
 import { readNewestMark } from '../catalog/history.ts';
 import { countQueuedRepairs, enqueueRepairs } from '../catalog/repair-queue.ts';
 import { trashBlocks } from '../catalog/trash.ts';

@@ -2,9 +2,8 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import { uintField } from '../catalog/codec/fields.ts';
-import { defineRecord, required } from '../catalog/codec/record.ts';
-import { JobPosition } from '../catalog/job-positions.ts';
+import { defineRecord, required, uintField } from '../catalog/codec.ts';
+import { JobPosition } from '../catalog/positions.ts';
 import type { Kv } from '../kv/kv.ts';
 
 /** No scrub begins this soon after a start, unless the period is even shorter. */

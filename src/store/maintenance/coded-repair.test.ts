@@ -7,8 +7,7 @@ import { damage, putBlock, volumeOf } from '../../../test/support/replicated-blo
 import { present } from '../../base/assert.ts';
 import { type JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import { placeBucket } from '../catalog/buckets.ts';
-import { allRepairs } from '../catalog/records/repair-entry.ts';
-import { enqueueRepairs, scanRepairQueue } from '../catalog/repair-queue.ts';
+import { allRepairs, enqueueRepairs, scanRepairQueue } from '../catalog/repair-queue.ts';
 import { changeVolumes } from '../replica/change-volumes.ts';
 import { wanted } from '../replica/core/wanted.ts';
 import { readHoldings } from '../replica/holdings.ts';

@@ -5,7 +5,7 @@ import type { BlockAddress } from '../../contracts/storage/block-address.ts';
 import { type BlockName, partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
-import { allRepairs } from '../catalog/records/repair-entry.ts';
+import { allRepairs } from '../catalog/repair-queue.ts';
 import { bucketsByClass } from '../catalog/used-classes.ts';
 import { type ClassLayout, holdersOfPartition } from '../layout/layout.ts';
 import type { FindGarbage } from '../object/collect/known-references.ts';

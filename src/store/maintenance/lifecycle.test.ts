@@ -6,7 +6,7 @@ import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { dayMs } from '../../base/units.ts';
 import { changeBucket, findBucket } from '../catalog/buckets.ts';
-import { rangeOf } from '../catalog/codec/keys.ts';
+import { rangeOf } from '../catalog/codec.ts';
 import { quotaUsage, setQuota } from '../catalog/quotas.ts';
 import { allEvents, eventCodec } from '../catalog/records/event.ts';
 import { allLifecyclePasses, type LifecycleRule, lifecyclePassCodec } from '../catalog/records/lifecycle.ts';

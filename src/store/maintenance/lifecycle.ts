@@ -19,7 +19,6 @@ import { type RoundOptions, runTeamTasks, type TeamTask } from '../../base/jobs/
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { dayMs, MiB } from '../../base/units.ts';
-import { RecentConfirmation } from '../catalog/confirm-reads.ts';
 import { type Expiry, expireUpload, expireVersion, isPermanent, removalsAtOnce } from '../catalog/lifecycle/expire.ts';
 import { type DueQuery, type DueVersion, findDueUploads, scanVersions } from '../catalog/lifecycle/find-due.ts';
 import { isActive } from '../catalog/lifecycle/rules.ts';
@@ -33,7 +32,7 @@ import {
   lifecyclePassKey,
 } from '../catalog/records/lifecycle.ts';
 import { isReplica, isReplicated } from '../catalog/replicated.ts';
-import { collectRecords, readRecord, type Stored } from '../catalog/stored.ts';
+import { collectRecords, RecentConfirmation, readRecord, type Stored } from '../catalog/stored.ts';
 import type { ObjectContext } from '../object/context.ts';
 import type { Storage } from '../startup/storage.ts';
 import type { StoreDate } from './store-date.ts';

@@ -4,8 +4,7 @@ import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import { GiB, MiB } from '../../base/units.ts';
-import { openCursor, removeCursor } from '../catalog/cursors.ts';
-import { jobPositionKey } from '../catalog/records/job-position.ts';
+import { jobPositionKey, openCursor, removeCursor } from '../catalog/positions.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { LogTrimmer } from './log-trimmer.ts';
 

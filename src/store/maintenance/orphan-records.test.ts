@@ -3,11 +3,10 @@ import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { catalogCopyCodec, catalogCopyKey } from '../../features/backup/catalog-copy/copy-record.ts';
 import { findBucket } from '../catalog/buckets.ts';
-import { type RecordKind, rangeOf } from '../catalog/codec/keys.ts';
-import { JobPosition } from '../catalog/job-positions.ts';
+import { type RecordKind, rangeOf } from '../catalog/codec.ts';
+import { cursorCodec, JobPosition } from '../catalog/positions.ts';
 import { bucketKey } from '../catalog/records/bucket.ts';
 import { contentCountCodec, contentCountKey } from '../catalog/records/content-count.ts';
-import { cursorCodec } from '../catalog/records/cursor.ts';
 import { removeOrphanRecords } from './orphan-records.ts';
 
 test('positions, counts of content and records of catalog copies go with their bucket or volume', async () => {

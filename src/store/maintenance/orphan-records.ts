@@ -3,10 +3,9 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import { type BucketId, idBytes } from '../../contracts/storage/ids.ts';
 import { listBuckets } from '../catalog/buckets.ts';
-import { idKey, keyOf, rangeOf } from '../catalog/codec/keys.ts';
-import { absenceCheck } from '../catalog/confirm-reads.ts';
-import { removeOrphanPositions } from '../catalog/job-positions.ts';
-import { absent, deleteRange, scanPages } from '../catalog/stored.ts';
+import { idKey, keyOf, rangeOf } from '../catalog/codec.ts';
+import { removeOrphanPositions } from '../catalog/positions.ts';
+import { absenceCheck, absent, deleteRange, scanPages } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 
 export async function removeOrphanRecords(kv: Kv, call: CallOptions): Promise<void> {

@@ -3,9 +3,8 @@ import { guard, newVersion, startQuotaSite } from '../../../test/support/quota-s
 import { CopysetError } from '../../base/errors.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
 import { BucketView } from '../catalog/bucket-view.ts';
+import { allCursors, allJobPositions } from '../catalog/positions.ts';
 import { quotaUsage, setQuota } from '../catalog/quotas.ts';
-import { allCursors } from '../catalog/records/cursor.ts';
-import { allJobPositions } from '../catalog/records/job-position.ts';
 import { allVersions, versionCodec } from '../catalog/records/version.ts';
 import { Stamps } from '../catalog/stamps.ts';
 import { collectRecords } from '../catalog/stored.ts';

@@ -12,8 +12,7 @@ import { partitionCount, partitionOf } from '../../contracts/storage/block-name.
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { repairMemory } from '../../contracts/storage/memory-needs.ts';
 import { classOf } from '../catalog/records/bucket.ts';
-import { allRepairs } from '../catalog/records/repair-entry.ts';
-import { scanRepairQueue } from '../catalog/repair-queue.ts';
+import { allRepairs, scanRepairQueue } from '../catalog/repair-queue.ts';
 import type { Revision } from '../kv/kv.ts';
 import { type ClassLayout, planOf } from '../layout/layout.ts';
 import { lackingVolumes } from '../replica/core/listed-block.ts';

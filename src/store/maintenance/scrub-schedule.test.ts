@@ -5,7 +5,7 @@ import { SimTime } from '../../../test/support/sim-clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
 import { dayMs } from '../../base/units.ts';
-import { allJobPositions } from '../catalog/records/job-position.ts';
+import { allJobPositions } from '../catalog/positions.ts';
 import { countQueuedRepairs } from '../catalog/repair-queue.ts';
 import { processRepairQueue } from '../replica/repair-queued.ts';
 import { MemoryVolume } from '../volume/memory/memory-volume.ts';

@@ -10,7 +10,7 @@ import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import { type BlockAddress, decodeAddress, encodeAddress } from '../../contracts/storage/block-address.ts';
 import { shareOfNamesBefore } from '../../contracts/storage/block-name.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
-import { JobPosition } from '../catalog/job-positions.ts';
+import { JobPosition } from '../catalog/positions.ts';
 import { type ScrubPosition, scrubPositionCodec } from '../catalog/records/check-positions.ts';
 import type { Comparison } from '../replica/compare-partitions.ts';
 import type { Storage } from '../startup/storage.ts';

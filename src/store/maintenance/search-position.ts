@@ -5,7 +5,7 @@ import { type Clock, isMisdated } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash/hash.ts';
 import { dayMs } from '../../base/units.ts';
-import { JobPosition } from '../catalog/job-positions.ts';
+import { JobPosition } from '../catalog/positions.ts';
 import { type SearchPositionRecord, searchPositionCodec } from '../catalog/records/check-positions.ts';
 import type { Kv } from '../kv/kv.ts';
 

@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { emptyBytes } from '../../base/bytes.ts';
-import { keyOf, textKey } from '../catalog/codec/keys.ts';
+import { keyOf, textKey } from '../catalog/codec.ts';
 import type { Disk } from '../disk/disk.ts';
 import type { Kv } from '../kv/kv.ts';
 import { Fields } from './records/tags.ts';

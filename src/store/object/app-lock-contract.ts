@@ -1,8 +1,7 @@
 /** The part of the object API with which applications exclude each other. The guarantees of store.ts apply. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Requester } from '../../base/teams/fair-shares.ts';
-import type { HeldLock, LockQuery } from '../catalog/app-locks.ts';
-import type { Fence } from '../catalog/fences.ts';
+import type { Fence, HeldLock, LockQuery } from '../catalog/app-locks.ts';
 import type { AppLockRecord } from '../catalog/records/app-lock.ts';
 
 export type { Fence };

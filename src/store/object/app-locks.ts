@@ -1,5 +1,4 @@
 /** Implements app-lock-contract.ts, and ends expired locks. catalog/app-locks.ts describes the protocol. */
-
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { once } from '../../base/collections/memoize.ts';
@@ -7,9 +6,8 @@ import { CopysetError } from '../../base/errors.ts';
 import { runUrgently } from '../../base/teams/current-team.ts';
 import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
 import { checkKey } from '../../contracts/s3/names.ts';
-import { acquireLock, expireLocks, listLocks, releaseLock, renewLock } from '../catalog/app-locks.ts';
+import { acquireLock, expireLocks, isInForce, listLocks, releaseLock, renewLock } from '../catalog/app-locks.ts';
 import { BucketView } from '../catalog/bucket-view.ts';
-import { isInForce } from '../catalog/fences.ts';
 import { type AppLockRecord, allAppLocks, appLockCodec } from '../catalog/records/app-lock.ts';
 import { storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { isStandby } from '../catalog/replicated.ts';

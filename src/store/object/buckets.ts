@@ -14,7 +14,6 @@ import { checkBucketName, refuseReservedName } from '../../contracts/s3/names.ts
 import type { BucketChangeOptions, NotificationRule } from '../../contracts/s3/notifications.ts';
 import { codeOfClass, isCodedClass } from '../../contracts/storage/erasure-code.ts';
 import { type BucketId, newId } from '../../contracts/storage/ids.ts';
-import { sharedFields } from '../catalog/bucket-travel.ts';
 import { addBucket, type BucketPlacement, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
 import { testEventPuts } from '../catalog/events.ts';
 import { keepsVersions, mayHaveSeveralNulls } from '../catalog/find-version.ts';
@@ -22,11 +21,18 @@ import { listUploads, listVersions } from '../catalog/listing.ts';
 import type { ListingGaps } from '../catalog/listing-gaps.ts';
 import { requireVersioning } from '../catalog/object-lock.ts';
 import { refuseIfPaused } from '../catalog/quotas.ts';
-import { type BucketRecord, bucketCodec, bucketKey, classOf, ruleKinds } from '../catalog/records/bucket.ts';
-import type { UploadRecord } from '../catalog/records/upload.ts';
+import {
+  type BucketRecord,
+  bucketCodec,
+  bucketKey,
+  classOf,
+  ruleKinds,
+  sharedFields,
+} from '../catalog/records/bucket.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
 import { isReplicated, requireHome } from '../catalog/replicated.ts';
 import { realIdOf, versionIdOf } from '../catalog/stamps.ts';
+import type { UploadRecord } from '../catalog/uploads.ts';
 import type { ObjectContext } from './context.ts';
 import { wrapContentKey } from './encryption/content-keys.ts';
 import type { BucketEncryption } from './encryption/encryption.ts';

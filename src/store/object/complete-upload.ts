@@ -6,15 +6,17 @@ import { concatBytes, equalBytes, hex } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { startHash } from '../../base/hash/hash.ts';
 import type { ChecksumValue } from '../../contracts/s3/checksum.ts';
+import { lockLost } from '../catalog/app-locks.ts';
 import { findBucket } from '../catalog/buckets.ts';
-import { partCharge, uploadCharge } from '../catalog/charges.ts';
-import { lockLost } from '../catalog/fences.ts';
 import { findCurrent } from '../catalog/find-version.ts';
 import { type BucketRecord, tracksUsage } from '../catalog/records/bucket.ts';
-import { type PartRecord, partCodec, partsOf } from '../catalog/records/part.ts';
-import { tombstoneKey } from '../catalog/records/tombstone.ts';
-import type { UploadRecord } from '../catalog/records/upload.ts';
-import { type Content, type VersionRecord, versionCodec, versionKey } from '../catalog/records/version.ts';
+import {
+  type Content,
+  tombstoneKey,
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+} from '../catalog/records/version.ts';
 import { isReplica, isReplicated, requireSiteOfUploads, requireWriter } from '../catalog/replicated.ts';
 import { ifUsable, reserveId } from '../catalog/reserved-id.ts';
 import { stampsPerMs } from '../catalog/stamps.ts';
@@ -24,7 +26,13 @@ import {
   findUpload,
   finishedUploadPut,
   markCompleting,
+  type PartRecord,
+  partCharge,
+  partCodec,
+  partsOf,
   totalPartBytes,
+  type UploadRecord,
+  uploadCharge,
 } from '../catalog/uploads.ts';
 import type { Kv } from '../kv/kv.ts';
 import { announceWrite } from './announcement.ts';

@@ -17,7 +17,7 @@ import { type PooledBuffer, unpooled } from '../../base/streams/byte-source.ts';
 import { checkKey } from '../../contracts/s3/names.ts';
 import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
 import { type BucketCall, findBucket } from '../catalog/buckets.ts';
-import type { BlockRef } from '../catalog/codec/fields.ts';
+import type { BlockRef } from '../catalog/codec.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import type { Content, VersionRecord } from '../catalog/records/version.ts';
 import { reserveId } from '../catalog/reserved-id.ts';

@@ -5,8 +5,8 @@
  */
 
 import { CopysetError } from '../../base/errors.ts';
-import { partCodec, partKey } from '../catalog/records/part.ts';
 import { readRecord } from '../catalog/stored.ts';
+import { partCodec, partKey } from '../catalog/uploads.ts';
 import type { PieceOptions } from '../replica/piece.ts';
 import type { ObjectContext } from './context.ts';
 import { openContentKey } from './encryption/content-keys.ts';

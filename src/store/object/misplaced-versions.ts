@@ -5,9 +5,16 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { successor } from '../../base/bytes.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import { bytesField, listField, textField, uintField } from '../catalog/codec/fields.ts';
-import { defineRecord, type RecordOf, required } from '../catalog/codec/record.ts';
-import { JobPosition } from '../catalog/job-positions.ts';
+import {
+  bytesField,
+  defineRecord,
+  listField,
+  type RecordOf,
+  required,
+  textField,
+  uintField,
+} from '../catalog/codec.ts';
+import { JobPosition } from '../catalog/positions.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { type VersionRecord, versionCodec, versionsIn } from '../catalog/records/version.ts';
 import { readRecord, type Stored, scanPages, scanRecords } from '../catalog/stored.ts';

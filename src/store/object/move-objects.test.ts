@@ -8,7 +8,7 @@ import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import { partitionCount } from '../../contracts/storage/block-name.ts';
 import { placeBucket } from '../catalog/buckets.ts';
-import { allJobPositions } from '../catalog/records/job-position.ts';
+import { allJobPositions } from '../catalog/positions.ts';
 import { allMoves, moveCodec } from '../catalog/records/move.ts';
 import { allVersions, versionCodec } from '../catalog/records/version.ts';
 import { collectRecords, firstRecord, scanRecords } from '../catalog/stored.ts';

@@ -1,12 +1,11 @@
 /** Operations on objects: put, get, head, delete and tags. */
-
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { checkKey } from '../../contracts/s3/names.ts';
+import { type Fence, planFences } from '../catalog/app-locks.ts';
 import { type BucketCall, findBucket } from '../catalog/buckets.ts';
 import { counted, versionCharge } from '../catalog/charges.ts';
 import { changeEvent, putEvent } from '../catalog/events.ts';
-import { type Fence, planFences } from '../catalog/fences.ts';
 import {
   type Found,
   findCurrent,

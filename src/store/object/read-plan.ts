@@ -1,7 +1,16 @@
 /** A site sends a *read plan* to an edge instead of the body of a download. See docs/design/edges.md. */
 import type { BucketId } from '../../contracts/storage/ids.ts';
-import { bytesField, idField, recordField, textField, uintField } from '../catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../catalog/codec/record.ts';
+import {
+  bytesField,
+  defineRecord,
+  idField,
+  optional,
+  type RecordOf,
+  recordField,
+  required,
+  textField,
+  uintField,
+} from '../catalog/codec.ts';
 import { bucketOfVersion, type VersionRecord, versionCodec } from '../catalog/records/version.ts';
 
 const fields = {

@@ -1,7 +1,6 @@
 /** Describes the replication of buckets and versions to the callers of the object API. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
-import type { LinkReport } from '../catalog/records/link.ts';
 import { siteNumberOf, type VersionRecord } from '../catalog/records/version.ts';
 import {
   acceptsWrites,
@@ -9,6 +8,7 @@ import {
   isReplicated,
   isUnsettled,
   isWriter,
+  type LinkReport,
   type ReplicatedBucket,
   readLinkReports,
   sitesOf,

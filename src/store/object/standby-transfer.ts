@@ -7,7 +7,7 @@
 import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
 import type { Clock, Deadline } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { BlockRef } from '../catalog/codec/fields.ts';
+import type { BlockRef } from '../catalog/codec.ts';
 import type { Content } from '../catalog/records/version.ts';
 import type { WritePace } from './limits/contract.ts';
 

@@ -4,18 +4,25 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { checkKey } from '../../contracts/s3/names.ts';
 import { newId, type UploadId } from '../../contracts/storage/ids.ts';
+import { planFences } from '../catalog/app-locks.ts';
 import { findBucket } from '../catalog/buckets.ts';
-import { partCharge } from '../catalog/charges.ts';
-import { planFences } from '../catalog/fences.ts';
 import { uploadExpiration } from '../catalog/lifecycle/rules.ts';
 import { addUpload, putPart, removeUpload } from '../catalog/parts.ts';
 import { quotaCheck } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
-import { type PartRecord, partCodec, partKey } from '../catalog/records/part.ts';
-import type { UploadRecord } from '../catalog/records/upload.ts';
 import { isPassive, requireHome, requireSiteOfUploads, requireWriter } from '../catalog/replicated.ts';
 import { maxAttempts, readRecord, type Stored } from '../catalog/stored.ts';
-import { findFinishedUpload, findUpload, listPartsAfter, removeParts } from '../catalog/uploads.ts';
+import {
+  findFinishedUpload,
+  findUpload,
+  listPartsAfter,
+  type PartRecord,
+  partCharge,
+  partCodec,
+  partKey,
+  removeParts,
+  type UploadRecord,
+} from '../catalog/uploads.ts';
 import { checkChecksumKind, checksumOfContent } from './content/checksums.ts';
 import { allowsDefaultChecksum } from './content/default-checksum.ts';
 import { type WrittenContent, writeContent } from './content/write-content.ts';

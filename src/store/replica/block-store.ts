@@ -19,7 +19,7 @@ import type { ClassId } from '../../contracts/storage/block-address.ts';
 import type { BlockName } from '../../contracts/storage/block-name.ts';
 import type { ByteRange } from '../../contracts/storage/byte-range.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
-import type { BlockRef } from '../catalog/codec/fields.ts';
+import type { BlockRef } from '../catalog/codec.ts';
 import type { PlacementGuard } from '../catalog/versions.ts';
 import type { Copyset } from '../layout/layout.ts';
 import type { DeleteToken } from '../volume/delete-gate.ts';

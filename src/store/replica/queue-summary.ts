@@ -9,8 +9,13 @@ import { compareBytes, successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
-import { blockOfRepairKey, firstRepairKey, isRepairKey, repairCodec } from '../catalog/records/repair-entry.ts';
-import type { RepairEntry } from '../catalog/repair-queue.ts';
+import {
+  blockOfRepairKey,
+  firstRepairKey,
+  isRepairKey,
+  type RepairEntry,
+  repairCodec,
+} from '../catalog/repair-queue.ts';
 import type { Change, Entry, Kv, KvStatus, Revision } from '../kv/kv.ts';
 import type { Holdings } from './core/may-fail.ts';
 

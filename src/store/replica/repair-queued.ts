@@ -10,8 +10,15 @@ import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
 import { codeOfClass, fragmentCount, isCodedClass } from '../../contracts/storage/erasure-code.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
-import { isRepairKey, type RepairRecord, repairCodec } from '../catalog/records/repair-entry.ts';
-import { dequeueRepair, mayBeGarbage, scanRepairsIn, updateRepair } from '../catalog/repair-queue.ts';
+import {
+  dequeueRepair,
+  isRepairKey,
+  mayBeGarbage,
+  type RepairRecord,
+  repairCodec,
+  scanRepairsIn,
+  updateRepair,
+} from '../catalog/repair-queue.ts';
 import type { Stored } from '../catalog/stored.ts';
 import type { Change, Kv } from '../kv/kv.ts';
 import { withRetriedReads } from '../kv/retried-reads.ts';

@@ -12,7 +12,7 @@ import { type BlockName, partitionOf } from '../../contracts/storage/block-name.
 import type { ByteRange } from '../../contracts/storage/byte-range.ts';
 import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
-import type { BlockRef } from '../catalog/codec/fields.ts';
+import type { BlockRef } from '../catalog/codec.ts';
 import { type ClassLayout, type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
 import type { DeleteToken } from '../volume/delete-gate.ts';
 import { chunkBytes, type SealedBlock, sealBlock, sealNamed } from '../volume/stored-form.ts';
@@ -32,8 +32,7 @@ import type {
   LoadOptions,
   WrittenBlock,
 } from './block-store.ts';
-import type { ReadContext } from './cached-copies.ts';
-import { describeCopy } from './cached-copies.ts';
+import { describeCopy, type ReadContext } from './cached-copies.ts';
 import { codeOf, cutAtFragments, parityBytes } from './coded/fragments.ts';
 import {
   hasDistantParts,

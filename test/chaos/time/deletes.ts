@@ -1,7 +1,7 @@
 /** Checks how long sites keep the deleted versions, tombstones and logs of a replicated bucket. */
 import type { Random } from '../../../src/base/random.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
-import { tombstoneCodec, tombstonesIn } from '../../../src/store/catalog/records/tombstone.ts';
+import { tombstoneCodec, tombstonesIn } from '../../../src/store/catalog/records/version.ts';
 import { collectRecords } from '../../../src/store/catalog/stored.ts';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { command, eventually, readyNode } from '../checks/deferred.ts';

@@ -10,8 +10,7 @@ import { hourMs } from '../../../src/base/units.ts';
 import type { VolumeId } from '../../../src/contracts/storage/ids.ts';
 import { CatalogCopies } from '../../../src/features/backup/catalog-copy/copies.ts';
 import { cursorPrefixOf, removeFormerCursors } from '../../../src/features/backup/catalog-copy/cursors.ts';
-import { openCursor } from '../../../src/store/catalog/cursors.ts';
-import { allCursors } from '../../../src/store/catalog/records/cursor.ts';
+import { allCursors, openCursor } from '../../../src/store/catalog/positions.ts';
 import { Backups, secret } from './in-memory.ts';
 
 const waiting = { timeout: 20_000 };

@@ -7,7 +7,7 @@ import { keysOf } from '../../../src/features/backup/service/operations.ts';
 import { chooseSnapshot, listSnapshots } from '../../../src/features/backup/service/snapshots.ts';
 import { noteDamage, verifySnapshot } from '../../../src/features/backup/verify.ts';
 import type { Source } from '../../../src/features/backup/write-access.ts';
-import { rangeOf } from '../../../src/store/catalog/codec/keys.ts';
+import { rangeOf } from '../../../src/store/catalog/codec.ts';
 import { MemoryDisk } from '../../../src/store/disk/memory/memory-disk.ts';
 import { withCommit } from '../../../src/store/kv/kv.ts';
 import { asFormerRelease } from './former-release.ts';

@@ -7,7 +7,7 @@ import { Keys } from '../../../src/features/backup/repository/seal.ts';
 import { isNoteKey, repositoryCodec } from '../../../src/features/backup/repository-record.ts';
 import { snapshotCodec } from '../../../src/features/backup/snapshot.ts';
 import type { Source } from '../../../src/features/backup/write-access.ts';
-import { rangeOf } from '../../../src/store/catalog/codec/keys.ts';
+import { rangeOf } from '../../../src/store/catalog/codec.ts';
 import { type Backups, secret } from './in-memory.ts';
 
 const keys = new Keys(secret);

@@ -15,9 +15,8 @@ import { Repositories } from '../../../src/features/backup/service/repositories.
 import type { Progress } from '../../../src/features/backup/snapshot.ts';
 import { drillPositionCodec, verifySnapshot } from '../../../src/features/backup/verify.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
-import { keyOf } from '../../../src/store/catalog/codec/keys.ts';
-import { trimChanges } from '../../../src/store/catalog/cursors.ts';
-import { JobPosition } from '../../../src/store/catalog/job-positions.ts';
+import { keyOf } from '../../../src/store/catalog/codec.ts';
+import { JobPosition, trimChanges } from '../../../src/store/catalog/positions.ts';
 import { requestQuota } from '../../../src/store/catalog/quotas.ts';
 import { allVersions, versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { collectRecords } from '../../../src/store/catalog/stored.ts';

@@ -6,7 +6,7 @@ import { type PruneOptions, prune } from '../../../src/features/backup/prune.ts'
 import { removeSnapshots } from '../../../src/features/backup/remove-snapshots.ts';
 import { chooseSnapshot } from '../../../src/features/backup/service/snapshots.ts';
 import type { Source } from '../../../src/features/backup/write-access.ts';
-import { rangeOf } from '../../../src/store/catalog/codec/keys.ts';
+import { rangeOf } from '../../../src/store/catalog/codec.ts';
 import { Backups, startStore, stateOf, withHook } from './in-memory.ts';
 
 const keep = { allForMs: 0, daily: 0, weekly: 0 };

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeEach, describe, expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { MiB } from '../../../src/base/units.ts';
-import { allParts } from '../../../src/store/catalog/records/part.ts';
+import { allParts } from '../../../src/store/catalog/uploads.ts';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { Network, whyNoNetwork } from '../../store/cluster/machines/network.ts';

@@ -11,10 +11,11 @@ import { eachBounded } from '../../../src/base/async/promises.ts';
 import { dayMs } from '../../../src/base/units.ts';
 import type { Verification } from '../../../src/contracts/admin/verification.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import { logCursorKey } from '../../../src/store/catalog/positions.ts';
 import { bucketCodec } from '../../../src/store/catalog/records/bucket.ts';
-import { logCursorCodec, logCursorKey } from '../../../src/store/catalog/records/bucket-log.ts';
-import { tombstonePut } from '../../../src/store/catalog/records/tombstone.ts';
+import { logCursorCodec } from '../../../src/store/catalog/records/bucket-log.ts';
 import {
+  tombstonePut,
   type VersionRecord,
   versionCodec,
   versionKey,

@@ -4,7 +4,7 @@
  */
 
 import { expect } from 'vitest';
-import { keyPrefixes, type RecordKind, rangeOf } from '../../../src/store/catalog/codec/keys.ts';
+import { keyPrefixes, type RecordKind, rangeOf } from '../../../src/store/catalog/codec.ts';
 import type { Kv } from '../../../src/store/kv/kv.ts';
 import { withCatalog } from '../../support/stopped-catalog.ts';
 

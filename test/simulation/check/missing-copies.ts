@@ -5,7 +5,7 @@
 
 import { partitionOf } from '../../../src/contracts/storage/block-name.ts';
 import type { VolumeId } from '../../../src/contracts/storage/ids.ts';
-import { repairKey } from '../../../src/store/catalog/records/repair-entry.ts';
+import { repairKey } from '../../../src/store/catalog/repair-queue.ts';
 import { wanted } from '../../../src/store/replica/core/wanted.ts';
 import type { Life } from '../life.ts';
 import { Violation } from '../model/violation.ts';

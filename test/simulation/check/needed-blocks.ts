@@ -1,8 +1,8 @@
 /** Finds the blocks that the store needs from its records, independently of the collector. */
 import type { BlockName } from '../../../src/contracts/storage/block-name.ts';
-import { allParts, partCodec } from '../../../src/store/catalog/records/part.ts';
 import { allVersions, versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { collectRecords } from '../../../src/store/catalog/stored.ts';
+import { allParts, partCodec } from '../../../src/store/catalog/uploads.ts';
 import { decodeNode } from '../../../src/store/object/content/manifest.ts';
 import type { Life } from '../life.ts';
 import { Violation } from '../model/violation.ts';

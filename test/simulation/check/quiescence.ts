@@ -6,11 +6,11 @@
 import { present } from '../../../src/base/assert.ts';
 import type { BlockAddress } from '../../../src/contracts/storage/block-address.ts';
 import type { VolumeId } from '../../../src/contracts/storage/ids.ts';
-import { allCursors, cursorCodec } from '../../../src/store/catalog/records/cursor.ts';
-import { allParts, partCodec } from '../../../src/store/catalog/records/part.ts';
-import { allRepairs, repairCodec } from '../../../src/store/catalog/records/repair-entry.ts';
+import { allCursors, cursorCodec } from '../../../src/store/catalog/positions.ts';
 import { allTrash, trashCodec } from '../../../src/store/catalog/records/trash.ts';
+import { allRepairs, repairCodec } from '../../../src/store/catalog/repair-queue.ts';
 import { collectRecords } from '../../../src/store/catalog/stored.ts';
+import { allParts, partCodec } from '../../../src/store/catalog/uploads.ts';
 import { copysetOf } from '../../../src/store/layout/layout.ts';
 import { wanted } from '../../../src/store/replica/core/wanted.ts';
 import { readWholeBlock } from '../../../src/store/volume/read-block.ts';

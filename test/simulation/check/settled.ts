@@ -2,7 +2,7 @@
  * Asks the store whether all repairs are done, like an operator would: empty repair queue, no moving partitions, all
  * journals complete, all volumes available.
  */
-import { allRepairs, repairCodec } from '../../../src/store/catalog/records/repair-entry.ts';
+import { allRepairs, repairCodec } from '../../../src/store/catalog/repair-queue.ts';
 import { collectRecords } from '../../../src/store/catalog/stored.ts';
 import { hasWork } from '../../../src/store/maintenance/repair.ts';
 import type { Life } from '../life.ts';

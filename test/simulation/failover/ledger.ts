@@ -9,7 +9,7 @@
  * - A copy stops being replicated and stays writable only through `--stop`, which needs force unless it is dropped.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
+import { keyPrefixes } from '../../../src/store/catalog/codec.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../src/store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../src/store/catalog/records/bucket-sites.ts';
 import {

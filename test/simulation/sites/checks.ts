@@ -7,9 +7,9 @@ import type { Verification } from '../../../src/contracts/admin/verification.ts'
 import { loadVerification } from '../../../src/features/sites/admin/verify/start.ts';
 import { idOf } from '../../../src/features/sites/protocol/core/merge.ts';
 import type { Replication, VerifyRequest } from '../../../src/features/sites/replication.ts';
-import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
-import { allParts, partCodec } from '../../../src/store/catalog/records/part.ts';
+import { keyPrefixes } from '../../../src/store/catalog/codec.ts';
 import { versionIdOf } from '../../../src/store/catalog/stamps.ts';
+import { allParts, partCodec } from '../../../src/store/catalog/uploads.ts';
 import { boundsOf } from '../../../src/store/kv/draft.ts';
 import { ascend } from '../../../src/store/kv/ordered-map.ts';
 import { walkContent } from '../../../src/store/object/content/manifest.ts';

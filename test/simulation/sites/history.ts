@@ -1,11 +1,10 @@
 import type { Clock } from '../../../src/base/clock.ts';
 import { memoize } from '../../../src/base/collections/memoize.ts';
 import { idOf } from '../../../src/features/sites/protocol/core/merge.ts';
-import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
+import { keyPrefixes } from '../../../src/store/catalog/codec.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../src/store/catalog/records/bucket.ts';
-import { linkCodec, linkKey } from '../../../src/store/catalog/records/link.ts';
 import { type VersionRecord, versionCodec, versionsIn } from '../../../src/store/catalog/records/version.ts';
-import { isReplica } from '../../../src/store/catalog/replicated.ts';
+import { isReplica, linkCodec, linkKey } from '../../../src/store/catalog/replicated.ts';
 import { boundsOf, mapKey } from '../../../src/store/kv/draft.ts';
 import type { Commit } from '../../../src/store/kv/kv.ts';
 import type { MemoryState } from '../../../src/store/kv/memory/memory-kv.ts';

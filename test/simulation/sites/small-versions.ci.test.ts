@@ -3,8 +3,12 @@ import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import type { BlockAddress } from '../../../src/contracts/storage/block-address.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
-import { tombstonePut } from '../../../src/store/catalog/records/tombstone.ts';
-import { type VersionRecord, versionCodec, versionKey } from '../../../src/store/catalog/records/version.ts';
+import {
+  tombstonePut,
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+} from '../../../src/store/catalog/records/version.ts';
 import type { MemoryVolume } from '../../../src/store/volume/memory/memory-volume.ts';
 import type { Volume } from '../../../src/store/volume/volume.ts';
 import { countRecords } from './checks.ts';

@@ -7,8 +7,7 @@ import type { UndoProgress, UndoRequest } from '../../../src/contracts/admin/und
 import type { BucketId } from '../../../src/contracts/storage/ids.ts';
 import { describeGivenUp } from '../../../src/features/sites/admin/group-health.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
-import { planKeptBucket } from '../../../src/store/catalog/deleted-buckets.ts';
-import { allKept } from '../../../src/store/catalog/records/kept.ts';
+import { allKept, planKeptBucket } from '../../../src/store/catalog/kept.ts';
 import { versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { stampsPerMs } from '../../../src/store/catalog/stamps.ts';
 import { firstRecord } from '../../../src/store/catalog/stored.ts';

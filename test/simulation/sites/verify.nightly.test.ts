@@ -9,8 +9,9 @@ import type { CacheServers } from '../../../src/store/cache/cache-servers.ts';
 import { CacheTier } from '../../../src/store/cache/cache-tier.ts';
 import { changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
 import { quotaUsage, setQuota } from '../../../src/store/catalog/quotas.ts';
-import { tombstoneKey, tombstonePut } from '../../../src/store/catalog/records/tombstone.ts';
 import {
+  tombstoneKey,
+  tombstonePut,
   type VersionRecord,
   versionCodec,
   versionKey,

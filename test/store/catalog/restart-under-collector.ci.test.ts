@@ -10,7 +10,7 @@ import { present } from '../../../src/base/assert.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { systemClock as clock } from '../../../src/base/clock.ts';
 import { once } from '../../../src/base/collections/memoize.ts';
-import { openCursor } from '../../../src/store/catalog/cursors.ts';
+import { openCursor } from '../../../src/store/catalog/positions.ts';
 import { countQueuedRepairs, enqueueRepairs } from '../../../src/store/catalog/repair-queue.ts';
 import { openEtcdKv } from '../../../src/store/kv/etcd/etcd-kv.ts';
 import type { Kv } from '../../../src/store/kv/kv.ts';

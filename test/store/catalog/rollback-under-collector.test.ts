@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import { seededRandom } from '../../../src/base/random.ts';
-import { openCursor } from '../../../src/store/catalog/cursors.ts';
+import { openCursor } from '../../../src/store/catalog/positions.ts';
 import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
 import { startCollectedStore } from './collected-store.ts';
 

@@ -1,8 +1,7 @@
 import { expect, test } from 'vitest';
 import { errorCode, startTestS3Api } from '../../../../test/support/s3-api.ts';
 import { type BucketId, newId } from '../../../contracts/storage/ids.ts';
-import { maxBuckets } from '../../../store/catalog/bucket-count.ts';
-import { addBucket, findBucket } from '../../../store/catalog/buckets.ts';
+import { addBucket, findBucket, maxBuckets } from '../../../store/catalog/buckets.ts';
 
 test('concurrent clients cannot exceed the limit of buckets, but a restore or a rejoin can', async () => {
   await using s3Api = await startTestS3Api();

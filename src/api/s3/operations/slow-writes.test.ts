@@ -4,8 +4,8 @@ import { fillParts } from '../../../../test/support/many-records.ts';
 import { type Ask, elementTexts, errorCode, startTestS3Api } from '../../../../test/support/s3-api.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { expiringAfter } from '../../../store/catalog/lifecycle/rules.ts';
-import { allParts } from '../../../store/catalog/records/part.ts';
 import { allVersions } from '../../../store/catalog/records/version.ts';
+import { allParts } from '../../../store/catalog/uploads.ts';
 import { type Commit, type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { MemoryKv } from '../../../store/kv/memory/memory-kv.ts';
 

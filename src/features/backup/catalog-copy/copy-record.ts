@@ -1,8 +1,15 @@
 /** The state of the copy of the catalog that a volume keeps. All nodes report it from here. */
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
-import { textField, uintField } from '../../../store/catalog/codec/fields.ts';
-import { idKey, keyOf } from '../../../store/catalog/codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  idKey,
+  keyOf,
+  optional,
+  type RecordOf,
+  required,
+  textField,
+  uintField,
+} from '../../../store/catalog/codec.ts';
 
 const fields = {
   triedAtMs: required(1, uintField),

@@ -5,8 +5,8 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
-import { rangeOf } from '../../../store/catalog/codec/keys.ts';
-import { cursorCodec } from '../../../store/catalog/records/cursor.ts';
+import { rangeOf } from '../../../store/catalog/codec.ts';
+import { cursorCodec } from '../../../store/catalog/positions.ts';
 import { scanRecords, unchanged } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 

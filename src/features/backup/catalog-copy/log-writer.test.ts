@@ -3,7 +3,7 @@ import { utf8 } from '../../../base/bytes.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { FaultSchedule } from '../../../base/fault-schedule.ts';
 import { seededRandom } from '../../../base/random.ts';
-import { keyPrefixes } from '../../../store/catalog/codec/keys.ts';
+import { keyPrefixes } from '../../../store/catalog/codec.ts';
 import { withDiskFaults } from '../../../store/disk/faults/faulty-disk.ts';
 import { MemoryDisk } from '../../../store/disk/memory/memory-disk.ts';
 import { MemoryKv } from '../../../store/kv/memory/memory-kv.ts';

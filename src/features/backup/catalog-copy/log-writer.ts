@@ -4,7 +4,7 @@ import { shareNextCall } from '../../../base/async/shared-call.ts';
 import { type Clock, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
-import { isRestored } from '../../../store/catalog/copy-catalog.ts';
+import { isRestored } from '../../../store/catalog/history.ts';
 import { bytesOfChange } from '../../../store/kv/change-codec.ts';
 import { type Change, type Kv, type Revision, withCommit } from '../../../store/kv/kv.ts';
 import type { LogFile } from './log-file.ts';

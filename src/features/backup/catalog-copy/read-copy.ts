@@ -3,7 +3,7 @@
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { lowestFormatLevel } from '../../../contracts/storage/format-level.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
-import type { RecordKind } from '../../../store/catalog/codec/keys.ts';
+import type { RecordKind } from '../../../store/catalog/codec.ts';
 import { volumeCodec } from '../../../store/catalog/records/volume-entry.ts';
 import type { Put } from '../../../store/kv/kv.ts';
 import { migrateCopy } from '../../../store/migrations/backups.ts';

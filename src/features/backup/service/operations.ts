@@ -3,8 +3,8 @@
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { describeKeys, type SnapshotChoice } from '../../../contracts/admin/backup-service.ts';
-import { JobPosition } from '../../../store/catalog/job-positions.ts';
-import { readHighestToken } from '../../../store/catalog/lock-tokens.ts';
+import { readHighestToken } from '../../../store/catalog/app-locks.ts';
+import { JobPosition } from '../../../store/catalog/positions.ts';
 import { readStore } from '../../../store/catalog/records/store-entry.ts';
 import { createSnapshot } from '../create-snapshot.ts';
 import { NeededKeys } from '../needed-keys.ts';

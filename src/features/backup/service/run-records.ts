@@ -1,7 +1,17 @@
 /** The results of the last backup, drill and pruning, and the state of a restore of the whole store. */
-import { flagField, listField, recordField, textField, uintField } from '../../../store/catalog/codec/fields.ts';
-import { keyOf, textKey } from '../../../store/catalog/codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  flagField,
+  keyOf,
+  listField,
+  optional,
+  type RecordOf,
+  recordField,
+  required,
+  textField,
+  textKey,
+  uintField,
+} from '../../../store/catalog/codec.ts';
 
 const seriesFields = { id: required(1, textField), newestMs: required(2, uintField) };
 

@@ -5,7 +5,7 @@ import { give } from '../../../base/memory/block-memory.ts';
 import { runForTeam } from '../../../base/teams/current-team.ts';
 import { anonymousTeam } from '../../../base/teams/team.ts';
 import { checkKey } from '../../../contracts/s3/names.ts';
-import type { RecordCodec } from '../../../store/catalog/codec/record.ts';
+import type { RecordCodec } from '../../../store/catalog/codec.ts';
 import type { BlockCache } from '../../../store/disk-cache/block-cache.ts';
 import type { RpcHandlers } from '../../../store/rpc/rpc.ts';
 import { loadCall, maxTeamLength, readCall } from './messages.ts';

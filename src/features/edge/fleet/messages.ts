@@ -1,6 +1,13 @@
 /** The calls between the members of a fleet. docs/formats/edge.md describes them. */
-import { blockNameField, textField, uintField } from '../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import {
+  blockNameField,
+  defineRecord,
+  optional,
+  type RecordOf,
+  required,
+  textField,
+  uintField,
+} from '../../../store/catalog/codec.ts';
 import { wantedFields } from '../../sites/protocol/messages.ts';
 
 const readFields = {

@@ -1,8 +1,19 @@
 /** The members of a fleet, which is one edge on many machines. docs/design/edges.md explains the design. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { flagField, listField, recordField, textField, uintField } from '../../../store/catalog/codec/fields.ts';
-import { keyOf, rangeOf, textKey } from '../../../store/catalog/codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  flagField,
+  keyOf,
+  listField,
+  optional,
+  type RecordOf,
+  rangeOf,
+  recordField,
+  required,
+  textField,
+  textKey,
+  uintField,
+} from '../../../store/catalog/codec.ts';
 import { collectRecords, type KeyRange } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { edgeReportCodec } from './reports.ts';

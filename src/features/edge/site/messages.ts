@@ -2,14 +2,17 @@
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import {
   bytesField,
+  defineRecord,
   flagField,
   idField,
   listField,
+  optional,
+  type RecordOf,
   recordField,
+  required,
   textField,
   uintField,
-} from '../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+} from '../../../store/catalog/codec.ts';
 import { sitePinsCodec } from '../../../store/catalog/records/attachment.ts';
 import { bucketCodec } from '../../../store/catalog/records/bucket.ts';
 import { memberInfoField } from './member-records.ts';

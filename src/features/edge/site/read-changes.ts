@@ -13,7 +13,7 @@ import { isCopysetError } from '../../../base/errors.ts';
 import { hmacSha256, sha256 } from '../../../base/hash/hash.ts';
 import { MiB } from '../../../base/units.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
-import { keyPrefixes } from '../../../store/catalog/codec/keys.ts';
+import { keyPrefixes } from '../../../store/catalog/codec.ts';
 import { bucketOfVersion, versionCodec, versionKey, versionsIn } from '../../../store/catalog/records/version.ts';
 import type { Change, Kv } from '../../../store/kv/kv.ts';
 import { rangeAfter, readPage } from '../../sites/link/serve-links.ts';

@@ -1,6 +1,15 @@
 /** What an edge reports to its site about its disk and its pins. */
-import { flagField, listField, recordField, textField, uintField } from '../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  flagField,
+  listField,
+  optional,
+  type RecordOf,
+  recordField,
+  required,
+  textField,
+  uintField,
+} from '../../../store/catalog/codec.ts';
 import { maxSitePins } from '../../../store/catalog/records/attachment.ts';
 
 const progressFields = {

@@ -7,7 +7,6 @@
  *   or has the pass of such a version (read-plans.ts).
  * - `edge-forward` passes a request to the S3 API, with the address from which the edge has called.
  */
-
 import type { Forward } from '../../../api/s3/forwarded-request.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { shareNextCall } from '../../../base/async/shared-call.ts';
@@ -16,9 +15,8 @@ import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { Counter } from '../../../base/observe/metrics/metrics.ts';
 import { TeamSemaphore } from '../../../base/teams/team-semaphore.ts';
-import { fieldsFor } from '../../../store/catalog/bucket-travel.ts';
 import { type EdgeRecord, edgeReportKey, noSitePins } from '../../../store/catalog/records/attachment.ts';
-import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import { type BucketRecord, fieldsFor } from '../../../store/catalog/records/bucket.ts';
 import { groupCodec, groupKey } from '../../../store/catalog/records/group.ts';
 import { versionCodec, versionKey } from '../../../store/catalog/records/version.ts';
 import { isReplicated, mayLackVersions, readCompleteMs, sitesOf } from '../../../store/catalog/replicated.ts';

@@ -1,8 +1,7 @@
 import { printChecked, readChecked } from '../../../base/encryption/checked-text.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { idField, listField, textField } from '../../../store/catalog/codec/fields.ts';
-import { defineRecord, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import { defineRecord, idField, listField, type RecordOf, required, textField } from '../../../store/catalog/codec.ts';
 import type { EdgeSecret } from '../reader-key.ts';
 
 const fields = {

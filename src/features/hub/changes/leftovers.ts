@@ -16,10 +16,9 @@ import {
   repositoryPrefix,
 } from '../../../contracts/hub/layout.ts';
 import { namespaceOf } from '../../../contracts/hub/namespaces.ts';
-import { textField } from '../../../store/catalog/codec/fields.ts';
-import { defineRecord, required } from '../../../store/catalog/codec/record.ts';
-import type { RecentConfirmation } from '../../../store/catalog/confirm-reads.ts';
-import { JobPosition } from '../../../store/catalog/job-positions.ts';
+import { defineRecord, required, textField } from '../../../store/catalog/codec.ts';
+import { JobPosition } from '../../../store/catalog/positions.ts';
+import type { RecentConfirmation } from '../../../store/catalog/stored.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import type { ListedBucket, ObjectStore } from '../../../store/object/store.ts';
 import { DocumentCache } from '../document-cache.ts';

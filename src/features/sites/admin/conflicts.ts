@@ -9,7 +9,7 @@ import type { ConflictCount, ConflictingVersion, ConflictService } from '../../.
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
-import { type ComparedVersion, scanForConflicts, type VersionConflict } from '../../../store/catalog/conflicts.ts';
+import { type ComparedVersion, scanForConflicts, type VersionConflict } from '../../../store/catalog/find-version.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { siteNumberOf } from '../../../store/catalog/records/version.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';

@@ -6,11 +6,12 @@ import { sh } from '../../../base/shell.ts';
 import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
 import type { BucketReplicationStatus, LinkState, LinkStatus } from '../../../contracts/admin/replication-status.ts';
 import { logHeadCodec, logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
-import { type LinkReport, noReport } from '../../../store/catalog/records/link.ts';
 import {
   isReplicated,
   isUnsettled,
   isWriter,
+  type LinkReport,
+  noReport,
   type ReplicatedBucket,
   readersOf,
   readLinkReports,

@@ -10,7 +10,7 @@ import { runForTeam } from '../../../base/teams/current-team.ts';
 import { MiB } from '../../../base/units.ts';
 import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
-import type { BlockRef } from '../../../store/catalog/codec/fields.ts';
+import type { BlockRef } from '../../../store/catalog/codec.ts';
 import type { Content } from '../../../store/catalog/records/version.ts';
 import { stillPlaced } from '../../../store/catalog/versions.ts';
 import type { Put } from '../../../store/kv/kv.ts';

@@ -16,11 +16,18 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { concatBytes, equalBytes, hex } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
-import { idKey, rangeOf, uint16Key } from '../../../store/catalog/codec/keys.ts';
-import { type Announced, earlyPartDigest, idOfAnnounced } from '../../../store/catalog/early-parts.ts';
-import { type PartRecord, partCodec, partKey, partsOf } from '../../../store/catalog/records/part.ts';
+import { idKey, rangeOf, uint16Key } from '../../../store/catalog/codec.ts';
 import { type Content, haveSameBlocks } from '../../../store/catalog/records/version.ts';
 import { unchanged } from '../../../store/catalog/stored.ts';
+import {
+  type Announced,
+  earlyPartDigest,
+  idOfAnnounced,
+  type PartRecord,
+  partCodec,
+  partKey,
+  partsOf,
+} from '../../../store/catalog/uploads.ts';
 import type { Commit, Kv, Put } from '../../../store/kv/kv.ts';
 
 /** The content of a version, with the placement class that it has in the replica. */

@@ -19,7 +19,7 @@ import {
   accessKeyCodec,
   accessKeyKey,
   accessKeyRange,
-} from '../../../store/catalog/records/access-key.ts';
+} from '../../../store/catalog/access-keys.ts';
 import { groupCodec, groupKey } from '../../../store/catalog/records/group.ts';
 import { asRead, type Stored, scanRecords, transact, unchanged } from '../../../store/catalog/stored.ts';
 import type { Commit, Expectation, Put } from '../../../store/kv/kv.ts';

@@ -2,9 +2,19 @@
  * What this site knows of the two failover sets that it shares with another site: its own, whose standby is that site,
  * and the one whose standby it is. features/sites/roles/sets/README.md explains the protocol.
  */
-import { enumField, flagField, textField, uintField } from '../../../store/catalog/codec/fields.ts';
-import { keyOf, rangeOf, textKey } from '../../../store/catalog/codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  enumField,
+  flagField,
+  keyOf,
+  optional,
+  type RecordOf,
+  rangeOf,
+  required,
+  textField,
+  textKey,
+  uintField,
+} from '../../../store/catalog/codec.ts';
 
 export const termFields = {
   /** It rises whenever a protected pair gets another active site. Invariant: it never falls. */

@@ -2,12 +2,10 @@
  * The last step of replacing the root key (see access/data-key.ts). It ends the ways in which the holder of the old key
  * could still enter the site, or obtain the new key. Every node runs it before it serves clients or other sites.
  */
-
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex } from '../../../base/bytes.ts';
 import { adminKeysOf, endReplacement, readReplacement } from '../../../store/access/data-key.ts';
-import { changeAccessKey, listAccessKeys } from '../../../store/catalog/access-keys.ts';
-import { isRoleId } from '../../../store/catalog/records/access-key.ts';
+import { changeAccessKey, isRoleId, listAccessKeys } from '../../../store/catalog/access-keys.ts';
 import type { GroupRecords } from './group-records.ts';
 import { keyCatalog } from './history.ts';
 import { isHome } from './site-list.ts';

@@ -10,7 +10,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { fromUtf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
-import { accessKeyCodec, type KeyStamp } from '../../../store/catalog/records/access-key.ts';
+import { accessKeyCodec, type KeyStamp } from '../../../store/catalog/access-keys.ts';
 import { type GroupRecord, groupCodec, groupKey } from '../../../store/catalog/records/group.ts';
 import { absent, asRead, collectRecords, maxAttempts, readRecord, type Stored } from '../../../store/catalog/stored.ts';
 import { type Commit, type Kv, type Put, withCommit } from '../../../store/kv/kv.ts';

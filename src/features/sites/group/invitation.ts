@@ -1,8 +1,7 @@
 /** The text of an invitation. It has everything that a site needs to call the group's home once. */
 import { printChecked, readChecked } from '../../../base/encryption/checked-text.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { bytesField, idField, textField } from '../../../store/catalog/codec/fields.ts';
-import { defineRecord, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import { bytesField, defineRecord, idField, type RecordOf, required, textField } from '../../../store/catalog/codec.ts';
 import { addressesField } from './messages.ts';
 
 const fields = {

@@ -10,9 +10,14 @@ import { cmd } from '../../../base/shell.ts';
 import type { GroupService, SiteInvitation } from '../../../contracts/admin/group-service.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
 import { rootKeyIdOf } from '../../../store/access/data-key.ts';
-import { listAccessKeys } from '../../../store/catalog/access-keys.ts';
+import {
+  accessKeyCodec,
+  accessKeyKey,
+  isRoleId,
+  listAccessKeys,
+  roleName,
+} from '../../../store/catalog/access-keys.ts';
 import { readFormatLevel, readSiteSupport } from '../../../store/catalog/format-level.ts';
-import { accessKeyCodec, accessKeyKey, isRoleId, roleName } from '../../../store/catalog/records/access-key.ts';
 import { type GroupRecord, groupCodec, groupKey, selfOf } from '../../../store/catalog/records/group.ts';
 import { readStore } from '../../../store/catalog/records/store-entry.ts';
 import { sitesOf } from '../../../store/catalog/replicated.ts';

@@ -7,7 +7,7 @@
  * homes are never compared.
  */
 import { areSameLimits } from '../../../base/teams/team.ts';
-import type { KeyStamp } from '../../../store/catalog/records/access-key.ts';
+import type { KeyStamp } from '../../../store/catalog/access-keys.ts';
 import type { SharedKey } from './messages.ts';
 import type { GroupPosition } from './records.ts';
 

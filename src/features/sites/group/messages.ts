@@ -3,18 +3,21 @@
 import { address } from '../../../base/config/value.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { maxNodes } from '../../../contracts/storage/ids.ts';
+import { accessKeyCodec } from '../../../store/catalog/access-keys.ts';
 import {
   bytesField,
+  defineRecord,
   type FieldCodec,
   flagField,
   idField,
   listField,
+  optional,
+  type RecordOf,
   recordField,
+  required,
   textField,
   uintField,
-} from '../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
-import { accessKeyCodec } from '../../../store/catalog/records/access-key.ts';
+} from '../../../store/catalog/codec.ts';
 import { siteEntryCodec } from '../../../store/catalog/records/group.ts';
 import { groupChangeCodec, groupPositionCodec } from './records.ts';
 

@@ -2,18 +2,26 @@
  * The records that a site keeps beside its group's own: its secrets, the history of the group's changes, its listeners,
  * and who has greeted it. invariants.ts asserts their invariants.
  */
+
+import { keyStampField } from '../../../store/catalog/access-keys.ts';
 import {
   bytesField,
+  defineRecord,
+  descendingKey,
   flagField,
   idField,
+  idKey,
+  keyOf,
   listField,
+  optional,
+  type RecordOf,
+  rangeOf,
   recordField,
+  required,
   textField,
+  textKey,
   uintField,
-} from '../../../store/catalog/codec/fields.ts';
-import { descendingKey, idKey, keyOf, rangeOf, textKey } from '../../../store/catalog/codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
-import { keyStampField } from '../../../store/catalog/records/access-key.ts';
+} from '../../../store/catalog/codec.ts';
 
 const id = idField<string>();
 

@@ -11,8 +11,14 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { changeAccessKey, findAccessKey, removeAccessKey } from '../../../store/catalog/access-keys.ts';
-import { type AccessKeyRecord, accessKeyCodec, accessKeyKey } from '../../../store/catalog/records/access-key.ts';
+import {
+  type AccessKeyRecord,
+  accessKeyCodec,
+  accessKeyKey,
+  changeAccessKey,
+  findAccessKey,
+  removeAccessKey,
+} from '../../../store/catalog/access-keys.ts';
 import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { asRead, readRecord, transact, unchanged } from '../../../store/catalog/stored.ts';
 import type { GroupRecords } from './group-records.ts';

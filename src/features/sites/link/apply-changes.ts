@@ -5,13 +5,12 @@ import { equalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { mayShareContent } from '../../../contracts/hub/layout.ts';
 import { planLockCopies } from '../../../store/catalog/app-locks.ts';
-import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
 import { planVersions } from '../../../store/catalog/plan-versions.ts';
-import { type BucketRecord, bucketCodec, tracksUsage } from '../../../store/catalog/records/bucket.ts';
+import { type BucketRecord, bucketCodec, sharedSettings, tracksUsage } from '../../../store/catalog/records/bucket.ts';
 import type { BucketChange } from '../../../store/catalog/records/bucket-log.ts';
-import { tombstoneKey } from '../../../store/catalog/records/tombstone.ts';
 import {
   operationsPerContent,
+  tombstoneKey,
   type VersionName,
   type VersionRecord,
   versionCodec,

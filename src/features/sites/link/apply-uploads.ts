@@ -12,16 +12,25 @@
  */
 import { CopysetError } from '../../../base/errors.ts';
 import type { UploadId } from '../../../contracts/storage/ids.ts';
-import { partCharge, uploadCharge } from '../../../store/catalog/charges.ts';
-import { reopenPut } from '../../../store/catalog/parts.ts';
 import { classOf } from '../../../store/catalog/records/bucket.ts';
 import type { BucketChange } from '../../../store/catalog/records/bucket-log.ts';
-import { type PartRecord, partCodec, partKey } from '../../../store/catalog/records/part.ts';
-import { type UploadRecord, uploadCodec, uploadKey } from '../../../store/catalog/records/upload.ts';
 import { hasNoBlocks } from '../../../store/catalog/records/version.ts';
 import { isStandby } from '../../../store/catalog/replicated.ts';
 import { absent, asRead, readRecord, type Stored, unchanged } from '../../../store/catalog/stored.ts';
-import { chargeWithParts, finishedUploadPut, removeParts } from '../../../store/catalog/uploads.ts';
+import {
+  chargeWithParts,
+  finishedUploadPut,
+  type PartRecord,
+  partCharge,
+  partCodec,
+  partKey,
+  removeParts,
+  reopenPut,
+  type UploadRecord,
+  uploadCharge,
+  uploadCodec,
+  uploadKey,
+} from '../../../store/catalog/uploads.ts';
 import { recordKeyUse } from '../../../store/catalog/used-keys.ts';
 import type { Expectation, Put } from '../../../store/kv/kv.ts';
 import { findEarlyPart } from '../blocks/early-parts.ts';

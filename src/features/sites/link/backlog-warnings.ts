@@ -3,8 +3,7 @@
 import { dayMs } from '../../../base/units.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import type { LogHead } from '../../../store/catalog/records/bucket-log.ts';
-import type { LinkReport } from '../../../store/catalog/records/link.ts';
-import { type ReplicatedBucket, readersOf } from '../../../store/catalog/replicated.ts';
+import { type LinkReport, type ReplicatedBucket, readersOf } from '../../../store/catalog/replicated.ts';
 import { largestBeyond, warningRatio } from '../protocol/core/largest.ts';
 import { isAwaitedStandby, ticketOf } from '../protocol/core/roles.ts';
 import { isInLog, maxSilenceMs, neededBytes, type SourceState, unreadBytes } from '../protocol/log/trim-log.ts';

@@ -21,12 +21,12 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
 import { dayMs } from '../../../base/units.ts';
 import { logHeadCodec, logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
-import { type LinkReport, noReport } from '../../../store/catalog/records/link.ts';
-import { tombstoneCodec, tombstonesIn } from '../../../store/catalog/records/tombstone.ts';
-import type { VersionName } from '../../../store/catalog/records/version.ts';
+import { tombstoneCodec, tombstonesIn, type VersionName } from '../../../store/catalog/records/version.ts';
 import {
   isReplicated,
   isWriter,
+  type LinkReport,
+  noReport,
   type ReplicatedBucket,
   readersOf,
   readLink,

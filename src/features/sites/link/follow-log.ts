@@ -5,7 +5,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import type { LogBatch } from '../../../store/catalog/records/bucket-log.ts';
-import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
+import type { LogPosition } from '../../../store/catalog/records/bucket-sites.ts';
 import { readLog } from '../protocol/messages.ts';
 import { compareQuotaOnce, followQuota, lacksQuota } from './follow-quota.ts';
 import type { LinkRun } from './link-run.ts';

@@ -7,8 +7,13 @@ import { MiB } from '../../../base/units.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
 import { endPause } from '../../../store/catalog/quotas.ts';
 import { type BucketRecord, bucketCodec } from '../../../store/catalog/records/bucket.ts';
-import { type LinkRecord, linkCodec, linkKey } from '../../../store/catalog/records/link.ts';
-import { isWriter, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import {
+  isWriter,
+  type LinkRecord,
+  linkCodec,
+  linkKey,
+  type ReplicatedBucket,
+} from '../../../store/catalog/replicated.ts';
 import { asRead, readRecord, type Stored, unchanged } from '../../../store/catalog/stored.ts';
 import type { Commit } from '../../../store/kv/kv.ts';
 import type { Candidates } from '../blocks/bases/candidates.ts';

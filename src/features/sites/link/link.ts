@@ -15,8 +15,14 @@ import { LinkedAbort } from '../../../base/async/abort.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { BackgroundJob, JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
-import { type LinkRecord, type LinkReport, noReport } from '../../../store/catalog/records/link.ts';
-import { isStandby, readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
+import {
+  isStandby,
+  type LinkRecord,
+  type LinkReport,
+  noReport,
+  readLink,
+  readOwnReport,
+} from '../../../store/catalog/replicated.ts';
 import { Candidates } from '../blocks/bases/candidates.ts';
 import type { Peer } from '../peers.ts';
 import { reportProgress } from '../protocol/messages.ts';

@@ -7,7 +7,7 @@ import { settlesWithin } from '../../../base/clock.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import type { BackgroundJob, JobRules } from '../../../base/jobs/runner.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
-import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
+import type { LogPosition } from '../../../store/catalog/records/bucket-sites.ts';
 import { answering, ask, type PeerMethod } from '../peers.ts';
 import { LogEnds } from '../protocol/log/log-ends.ts';
 import { watchLogs } from '../protocol/messages.ts';

@@ -4,9 +4,13 @@
  * began. The result is stored in the link's report, from which every node reads the status of links and versions.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { LinkReport } from '../../../store/catalog/records/link.ts';
-import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
-import { type ReplicatedBucket, readLinkReports, readUnreplacedMs } from '../../../store/catalog/replicated.ts';
+import type { LogPosition } from '../../../store/catalog/records/bucket-sites.ts';
+import {
+  type LinkReport,
+  type ReplicatedBucket,
+  readLinkReports,
+  readUnreplacedMs,
+} from '../../../store/catalog/replicated.ts';
 import type { Peer } from '../peers.ts';
 import type { Coverage } from '../protocol/log/log-writer.ts';
 import { type BucketLog, judgePosition, readBatchHeader } from '../protocol/log/read-log.ts';

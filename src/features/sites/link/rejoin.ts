@@ -6,21 +6,19 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { type BucketId, newId } from '../../../contracts/storage/ids.ts';
-import { fieldsFor } from '../../../store/catalog/bucket-travel.ts';
 import { addBucket } from '../../../store/catalog/buckets.ts';
 import { findReplaceable } from '../../../store/catalog/find-version.ts';
 import { adding, planVersions, type RecordChange, removing, replacing } from '../../../store/catalog/plan-versions.ts';
-import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
-import { linkCodec, linkKey } from '../../../store/catalog/records/link.ts';
-import { tombstoneKey } from '../../../store/catalog/records/tombstone.ts';
+import { type BucketRecord, bucketCodec, bucketKey, fieldsFor } from '../../../store/catalog/records/bucket.ts';
 import {
   siteNumberOf,
+  tombstoneKey,
   type VersionName,
   type VersionRecord,
   versionCodec,
   versionKey,
 } from '../../../store/catalog/records/version.ts';
-import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import { linkCodec, linkKey, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { realIdOf, versionIdOf } from '../../../store/catalog/stamps.ts';
 import { asRead, readRecord, type Stored, transact, unchanged } from '../../../store/catalog/stored.ts';
 import { deleteMarker } from '../../../store/catalog/versions.ts';

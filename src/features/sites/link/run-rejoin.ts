@@ -3,11 +3,9 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { RejoinReport } from '../../../contracts/admin/replication-status.ts';
-import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
-import { type BucketRecord, requestedQuota } from '../../../store/catalog/records/bucket.ts';
-import type { LinkRecord } from '../../../store/catalog/records/link.ts';
-import { isReplica, isWriter, readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
+import { type BucketRecord, requestedQuota, sharedSettings } from '../../../store/catalog/records/bucket.ts';
+import { isReplica, isWriter, type LinkRecord, readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import { findHolderName } from '../protocol/holding-buckets.ts';
 import { readHead } from '../protocol/messages.ts';

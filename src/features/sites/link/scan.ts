@@ -31,16 +31,16 @@ import type { VersionLock } from '../../../contracts/s3/object-lock.ts';
 import { isEmpty } from '../../../store/catalog/buckets.ts';
 import { breaksCompliance, weakens } from '../../../store/catalog/object-lock.ts';
 import { sharesQuota } from '../../../store/catalog/quotas.ts';
-import type { ScanState } from '../../../store/catalog/records/link.ts';
-import { tombstoneKey, tombstonesIn } from '../../../store/catalog/records/tombstone.ts';
 import {
+  tombstoneKey,
+  tombstonesIn,
   type VersionName,
   type VersionRecord,
   versionCodec,
   versionKey,
   versionsIn,
 } from '../../../store/catalog/records/version.ts';
-import { readOwnReport } from '../../../store/catalog/replicated.ts';
+import { readOwnReport, type ScanState } from '../../../store/catalog/replicated.ts';
 import { scanPages } from '../../../store/catalog/stored.ts';
 import { isNewer, isSameWrite } from '../protocol/core/merge.ts';
 import { countVersions, lookUpVersions, readHead, readTombstones, readVersions } from '../protocol/messages.ts';

@@ -6,14 +6,15 @@ import { compareBytes, equalBytes, successor } from '../../../base/bytes.ts';
 import { settlesWithin } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
-import type { RecordCodec } from '../../../store/catalog/codec/record.ts';
-import { RecentConfirmation } from '../../../store/catalog/confirm-reads.ts';
+import type { RecordCodec } from '../../../store/catalog/codec.ts';
 import { logHeadCodec, logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
-import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
-import { tombstoneCodec, tombstoneKey, tombstonesIn } from '../../../store/catalog/records/tombstone.ts';
+import type { LogPosition } from '../../../store/catalog/records/bucket-sites.ts';
 import {
   contentDecoder,
   listedVersionDecoder,
+  tombstoneCodec,
+  tombstoneKey,
+  tombstonesIn,
   type VersionName,
   type VersionRecord,
   versionCodec,
@@ -27,7 +28,13 @@ import {
   readLinkReports,
   readOwnReport,
 } from '../../../store/catalog/replicated.ts';
-import { type KeyRange, maxAttempts, readRecord, scanRecords } from '../../../store/catalog/stored.ts';
+import {
+  type KeyRange,
+  maxAttempts,
+  RecentConfirmation,
+  readRecord,
+  scanRecords,
+} from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { answering, type Peer, type PeerMethod, type Question } from '../peers.ts';
 import { ticketOf } from '../protocol/core/roles.ts';

@@ -11,8 +11,16 @@ import { deadline } from '../../../base/clock.ts';
 import { defaultKeyName, keyNameOf } from '../../../base/encryption/key-source.ts';
 import { currentKey } from '../../../base/encryption/master-keys.ts';
 import { throwIfBug } from '../../../base/errors.ts';
-import { flagField, listField, recordField, textField } from '../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  flagField,
+  listField,
+  optional,
+  type RecordOf,
+  recordField,
+  required,
+  textField,
+} from '../../../store/catalog/codec.ts';
 import { isHome } from '../../../store/catalog/replicated.ts';
 import { readUsedKeys } from '../../../store/catalog/used-keys.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';

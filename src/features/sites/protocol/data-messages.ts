@@ -2,13 +2,16 @@
 import type { UploadId } from '../../../contracts/storage/ids.ts';
 import {
   blockRefField,
+  defineRecord,
   idField,
   listField,
+  optional,
+  type RecordOf,
   recordField,
+  required,
   textField,
   uintField,
-} from '../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+} from '../../../store/catalog/codec.ts';
 import { bucketFields, question } from './messages.ts';
 
 const dataFields = {

@@ -4,12 +4,19 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex } from '../../../base/bytes.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { listBuckets } from '../../../store/catalog/buckets.ts';
-import { idKey, type RecordKind, rangeOf } from '../../../store/catalog/codec/keys.ts';
-import { absenceCheck } from '../../../store/catalog/confirm-reads.ts';
+import { idKey, type RecordKind, rangeOf } from '../../../store/catalog/codec.ts';
+import { logCursorKey } from '../../../store/catalog/positions.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
-import { allLogHeads, logCursorKey } from '../../../store/catalog/records/bucket-log.ts';
+import { allLogHeads } from '../../../store/catalog/records/bucket-log.ts';
 import { isReplicated, isWriter, type ReplicatedBucket, readersOf } from '../../../store/catalog/replicated.ts';
-import { deleteRange, emptyRange, type KeyRange, readRecord, unchanged } from '../../../store/catalog/stored.ts';
+import {
+  absenceCheck,
+  deleteRange,
+  emptyRange,
+  type KeyRange,
+  readRecord,
+  unchanged,
+} from '../../../store/catalog/stored.ts';
 import type { Expectation, Kv } from '../../../store/kv/kv.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 

@@ -7,16 +7,9 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { checkpointField, commitsFolder, entryOf } from '../../../contracts/checkpoints/commit-keys.ts';
 import { runOf } from '../../../contracts/checkpoints/pattern.ts';
 import { patternOf } from '../../../contracts/checkpoints/rules.ts';
+import { emptyTally, keptPut, recordBytesOf, type Tally, tallyCodec, tallyKey } from '../../../store/catalog/kept.ts';
 import { listKeys } from '../../../store/catalog/listing.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
-import {
-  emptyTally,
-  keptPut,
-  recordBytesOf,
-  type Tally,
-  tallyCodec,
-  tallyKey,
-} from '../../../store/catalog/records/kept.ts';
 import {
   type ListedVersion,
   type VersionRecord,

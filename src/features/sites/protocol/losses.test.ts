@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { GiB } from '../../../base/units.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
-import type { Tally } from '../../../store/catalog/records/kept.ts';
+import type { Tally } from '../../../store/catalog/kept.ts';
 import { notableLoss, withDeletion, withNewObjects } from './losses.ts';
 
 const empty: Tally = { bucketId: '00' as BucketId, versions: 0, bytes: 0, recordBytes: 0, losses: [] };

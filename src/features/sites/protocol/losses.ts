@@ -4,7 +4,7 @@
  * as fast as they are deleted therefore has no losses, and an undo takes the losses away.
  */
 import { GiB } from '../../../base/units.ts';
-import type { Loss, Tally } from '../../../store/catalog/records/kept.ts';
+import type { Loss, Tally } from '../../../store/catalog/kept.ts';
 
 const entryMs = 60_000;
 const windowMs = 60 * 60_000;

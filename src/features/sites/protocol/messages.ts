@@ -3,19 +3,21 @@ import type { BucketId } from '../../../contracts/storage/ids.ts';
 import {
   blockNameField,
   bytesField,
+  defineRecord,
   enumField,
   flagField,
   idField,
   listField,
+  optional,
+  type RecordOf,
   recordField,
+  required,
   textField,
   uintField,
-} from '../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+} from '../../../store/catalog/codec.ts';
 import { bucketCodec } from '../../../store/catalog/records/bucket.ts';
 import { logBatchCodec } from '../../../store/catalog/records/bucket-log.ts';
-import { rolesField } from '../../../store/catalog/records/bucket-sites.ts';
-import { logPositionField } from '../../../store/catalog/records/log-position.ts';
+import { logPositionField, rolesField } from '../../../store/catalog/records/bucket-sites.ts';
 import { versionCodec, versionNameCodec, versionNameFields } from '../../../store/catalog/records/version.ts';
 import { copyStates } from '../replication.ts';
 

@@ -10,7 +10,6 @@
  *    (unseen-writes.ts). Only then does it complete its own reply. The holder of a lock may read any key, so a grant is
  *    passed on only if the replica has caught up, or does so before each read.
  */
-
 import {
   type Forward,
   type ForwardedReply,
@@ -27,8 +26,16 @@ import { type PooledBuffer, unpooled } from '../../../base/streams/byte-source.t
 import { shareOf } from '../../../base/teams/fair-shares.ts';
 import { anonymousTeam } from '../../../base/teams/team.ts';
 import { TeamPlaces } from '../../../base/teams/team-places.ts';
-import { flagField, listField, textField, textMapField, uintField } from '../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, required } from '../../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  flagField,
+  listField,
+  optional,
+  required,
+  textField,
+  textMapField,
+  uintField,
+} from '../../../store/catalog/codec.ts';
 import { readPlanField } from '../../../store/object/read-plan.ts';
 import { decodeMessage, maxMessageBytes, type PeerMethod, type Peers } from '../peers.ts';
 import type { Replication } from '../replication.ts';

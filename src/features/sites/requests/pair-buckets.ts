@@ -1,9 +1,8 @@
 /** Creates, deletes, finds and lists buckets in a site that may belong to a protected pair; see roles/names. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { isCopysetError } from '../../../base/errors.ts';
-import { storedAs } from '../../../store/catalog/bucket-travel.ts';
 import { allBuckets, type BucketCall, changeBucket, findBucket, placeBucket } from '../../../store/catalog/buckets.ts';
-import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import { type BucketRecord, storedAs } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated, isUnsettled } from '../../../store/catalog/replicated.ts';
 import { newBucketRecord } from '../../../store/object/buckets.ts';
 import { bucketInfo } from '../../../store/object/info.ts';

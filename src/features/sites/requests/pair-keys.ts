@@ -8,7 +8,7 @@ import { deadline } from '../../../base/clock.ts';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { KeyStore } from '../../../store/access/credentials.ts';
-import type { AccessKeyRecord } from '../../../store/catalog/records/access-key.ts';
+import type { AccessKeyRecord } from '../../../store/catalog/access-keys.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { refreshKeys, tryRelease } from '../roles/names/partner.ts';
 import { maxSilenceMs } from '../roles/sets/arbiter.ts';

@@ -3,14 +3,16 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { checkBucketName } from '../../../contracts/s3/names.ts';
-import { planNewBucket } from '../../../store/catalog/bucket-count.ts';
-import { sharedSettings, storedAs } from '../../../store/catalog/bucket-travel.ts';
-import { isEmpty } from '../../../store/catalog/buckets.ts';
-import { findPredecessor } from '../../../store/catalog/deleted-buckets.ts';
-import { findPlaceholder, removePlaceholder } from '../../../store/catalog/placeholders.ts';
-import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
-import { linkKey, linkReportKey } from '../../../store/catalog/records/link.ts';
-import { isReplicated, sitesOf } from '../../../store/catalog/replicated.ts';
+import { findPlaceholder, isEmpty, planNewBucket, removePlaceholder } from '../../../store/catalog/buckets.ts';
+import { findPredecessor } from '../../../store/catalog/kept.ts';
+import {
+  type BucketRecord,
+  bucketCodec,
+  bucketKey,
+  sharedSettings,
+  storedAs,
+} from '../../../store/catalog/records/bucket.ts';
+import { isReplicated, linkKey, linkReportKey, sitesOf } from '../../../store/catalog/replicated.ts';
 import { asRead, readRecord, transact } from '../../../store/catalog/stored.ts';
 import type { Peer } from '../peers.ts';
 import { onlyRoles, takesBack, ticketOf } from '../protocol/core/roles.ts';

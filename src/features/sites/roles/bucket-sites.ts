@@ -6,8 +6,8 @@
 import { CopysetError, isCopysetError, needsForce } from '../../../base/errors.ts';
 import { requireNoRules } from '../../../contracts/checkpoints/rules.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
+import { isPlaceholder } from '../../../store/catalog/buckets.ts';
 import { removesOnlyAtHome } from '../../../store/catalog/object-lock.ts';
-import { isPlaceholder } from '../../../store/catalog/placeholders.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { isReplica, isReplicated, requireHome, sourcesOf } from '../../../store/catalog/replicated.ts';

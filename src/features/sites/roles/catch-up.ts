@@ -14,7 +14,7 @@ import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
-import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
+import type { LogPosition } from '../../../store/catalog/records/bucket-sites.ts';
 import {
   type ReplicatedBucket,
   readLink,

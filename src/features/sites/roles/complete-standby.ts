@@ -13,18 +13,22 @@ import { inBatches } from '../../../base/async/batches.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { hex } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { locksInForce } from '../../../store/catalog/app-locks.ts';
-import { keyPrefixes } from '../../../store/catalog/codec/keys.ts';
-import type { RecordCodec } from '../../../store/catalog/codec/record.ts';
-import { isInForce } from '../../../store/catalog/fences.ts';
+import { isInForce, locksInForce } from '../../../store/catalog/app-locks.ts';
+import { keyPrefixes, type RecordCodec } from '../../../store/catalog/codec.ts';
 import { appLockCodec } from '../../../store/catalog/records/app-lock.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
-import { type PartRecord, partCodec, partsOf } from '../../../store/catalog/records/part.ts';
 import { storeCodec, storeKey } from '../../../store/catalog/records/store-entry.ts';
-import { uploadCodec, uploadKey, uploadsIn } from '../../../store/catalog/records/upload.ts';
 import { hasNoBlocks } from '../../../store/catalog/records/version.ts';
 import { isHome, type ReplicatedBucket, requireHome } from '../../../store/catalog/replicated.ts';
 import { readRecord, type Stored, scanRecords, transact, unchanged } from '../../../store/catalog/stored.ts';
+import {
+  type PartRecord,
+  partCodec,
+  partsOf,
+  uploadCodec,
+  uploadKey,
+  uploadsIn,
+} from '../../../store/catalog/uploads.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import { dataOf, storeData } from '../protocol/data-messages.ts';
 import { lookUpCopies } from '../protocol/messages.ts';

@@ -4,7 +4,7 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { LogHead } from '../../../store/catalog/records/bucket-log.ts';
-import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
+import type { LogPosition } from '../../../store/catalog/records/bucket-sites.ts';
 import { isWriter, type ReplicatedBucket, readLink } from '../../../store/catalog/replicated.ts';
 import { judgePosition } from '../protocol/log/read-log.ts';
 import type { SiteParts } from '../protocol/parts.ts';

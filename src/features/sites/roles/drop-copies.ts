@@ -5,12 +5,12 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { locksInForce, revokeLocks } from '../../../store/catalog/app-locks.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
-import { abortUploadsIf } from '../../../store/catalog/parts.ts';
+import { abortUploadsIf } from '../../../store/catalog/lifecycle/expire.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
-import { uploadsIn } from '../../../store/catalog/records/upload.ts';
 import { isPassive, isWriter } from '../../../store/catalog/replicated.ts';
 import { emptyRange } from '../../../store/catalog/stored.ts';
+import { uploadsIn } from '../../../store/catalog/uploads.ts';
 import type { Expectation } from '../../../store/kv/kv.ts';
 import { haveSameEpoch } from '../protocol/core/roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';

@@ -4,8 +4,7 @@
  */
 import { assert } from '../../../base/assert.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
-import type { LinkRecord, LinkReport, ScanState } from '../../../store/catalog/records/link.ts';
-import { isWriter } from '../../../store/catalog/replicated.ts';
+import { isWriter, type LinkRecord, type LinkReport, type ScanState } from '../../../store/catalog/replicated.ts';
 
 const nextPhase: Record<ScanState['phase'], ScanState['phase'] | undefined> = {
   check: 'add',

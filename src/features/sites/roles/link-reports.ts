@@ -1,7 +1,11 @@
 /** Reads and changes the reports of links. A report is stored only under the roles for which it was made. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { type LinkReport, linkReportCodec, linkReportKey } from '../../../store/catalog/records/link.ts';
-import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import {
+  type LinkReport,
+  linkReportCodec,
+  linkReportKey,
+  type ReplicatedBucket,
+} from '../../../store/catalog/replicated.ts';
 import { asRead, readRecord, transact, unchanged } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { assertReportChange } from './link-invariants.ts';

@@ -14,8 +14,13 @@ import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
 import { logHeadCodec, logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
-import { linkCodec, linkKey } from '../../../store/catalog/records/link.ts';
-import { type ReplicatedBucket, requireHome, waitsToWrite } from '../../../store/catalog/replicated.ts';
+import {
+  linkCodec,
+  linkKey,
+  type ReplicatedBucket,
+  requireHome,
+  waitsToWrite,
+} from '../../../store/catalog/replicated.ts';
 import { readRecord, unchanged } from '../../../store/catalog/stored.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import { movedRoles } from '../protocol/core/change-roles.ts';

@@ -7,7 +7,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import type { BackgroundJob, JobRules, Round } from '../../../base/jobs/runner.ts';
-import { isPlaceholder } from '../../../store/catalog/placeholders.ts';
+import { isPlaceholder } from '../../../store/catalog/buckets.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import {
   isReplicated,

@@ -10,10 +10,14 @@ import { newId } from '../../../contracts/storage/ids.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
 import type { BucketSites, SiteRoles } from '../../../store/catalog/records/bucket-sites.ts';
-import { linkCodec, linkKey, linkReportCodec, linkReportKey, noReport } from '../../../store/catalog/records/link.ts';
 import {
   isReplicated,
   isWriter,
+  linkCodec,
+  linkKey,
+  linkReportCodec,
+  linkReportKey,
+  noReport,
   type ReplicatedBucket,
   readersOf,
   sitesOf,

@@ -7,7 +7,7 @@ import { moveOut } from '../../../base/memory/block-memory.ts';
 import type { ObjectPath } from '../../../contracts/admin/contract.ts';
 import type { CachedBytes } from '../../../contracts/admin/object-data.ts';
 import type { CacheTier } from '../../cache/cache-tier.ts';
-import type { BlockRef } from '../../catalog/codec/fields.ts';
+import type { BlockRef } from '../../catalog/codec.ts';
 import { type PlacedRef, walkContent } from '../../object/content/manifest.ts';
 import { findObject } from '../../object/objects.ts';
 import type { Storage } from '../../startup/storage.ts';

@@ -15,7 +15,7 @@ import { codeOfClass } from '../../../contracts/storage/erasure-code.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import { findBucket } from '../../catalog/buckets.ts';
-import type { BlockRef } from '../../catalog/codec/fields.ts';
+import type { BlockRef } from '../../catalog/codec.ts';
 import { allEdges, edgeCodec, isGranted } from '../../catalog/records/attachment.ts';
 import type { BucketRecord } from '../../catalog/records/bucket.ts';
 import { type VersionRecord, versionCodec, versionsIn, versionsOf } from '../../catalog/records/version.ts';

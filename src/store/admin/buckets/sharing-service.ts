@@ -3,7 +3,7 @@
 import type { SharingService } from '../../../contracts/admin/sharing-service.ts';
 import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import { findBucket } from '../../catalog/buckets.ts';
-import type { BlockRef } from '../../catalog/codec/fields.ts';
+import type { BlockRef } from '../../catalog/codec.ts';
 import { versionCodec, versionsIn } from '../../catalog/records/version.ts';
 import { scanRecords } from '../../catalog/stored.ts';
 import { walkWithCachedNodes } from '../../object/content/read-content.ts';

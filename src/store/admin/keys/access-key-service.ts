@@ -16,14 +16,16 @@ import {
 } from '../../../contracts/s3/access-key-syntax.ts';
 import { type AccessKey, SecretBox, userArn } from '../../access/credentials.ts';
 import {
+  type AccessKeyRecord,
   addAccessKey,
   changeAccessKey,
   findAccessKey,
   isRefused,
+  isRoleId,
   listAccessKeys,
+  roleName,
   switchKey,
 } from '../../catalog/access-keys.ts';
-import { type AccessKeyRecord, isRoleId, roleName } from '../../catalog/records/access-key.ts';
 import { adoptTeamLimits, changeTeamLimits, findOldestKey } from '../../catalog/team-limits.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { newAccessKey } from '../../startup/directory/root-key.ts';

@@ -3,8 +3,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { nameSites, throwIfUnconfirmed } from '../../../contracts/admin/unconfirmed-sites.ts';
-import { findWithDescendants, removeAccessKey } from '../../catalog/access-keys.ts';
-import type { AccessKeyRecord } from '../../catalog/records/access-key.ts';
+import { type AccessKeyRecord, findWithDescendants, removeAccessKey } from '../../catalog/access-keys.ts';
 import type { ServiceParts } from '../service-parts.ts';
 
 type Dependencies = Pick<ServiceParts, 'group'>;

@@ -10,14 +10,17 @@ import type { LimitChange } from '../../../contracts/admin/teams.ts';
 import { parseKeyPolicy } from '../../../contracts/policy/policy.ts';
 import { roleArn, SecretBox } from '../../access/credentials.ts';
 import {
+  type AccessKeyRecord,
   addAccessKey,
   changeAccessKey,
   findAccessKey,
   isRefused,
+  isRoleId,
   listAccessKeys,
+  roleId,
+  roleName,
   switchKey,
 } from '../../catalog/access-keys.ts';
-import { type AccessKeyRecord, isRoleId, roleId, roleName } from '../../catalog/records/access-key.ts';
 import { newAccessKey } from '../../startup/directory/root-key.ts';
 import type { ServiceParts } from '../service-parts.ts';
 import { checkName, setKey } from './access-key-service.ts';

@@ -1,22 +1,22 @@
 /**
- * Removes what lifecycle or checkpoint rules have made due. The removal is the transaction of a client's delete, so
- * quotas, tombstones and object lock apply in the same way. Its commit also expects the bucket and the basis of the
- * decision to be unchanged. So it cannot follow an overwrite, a change of tags, the removal of the rule or a move of
- * the home.
+ * Removes the versions and uploads that are due, because of a lifecycle rule, a checkpoint rule or a change of this
+ * site's role. The removal is the transaction of a client's delete, so quotas, tombstones and object lock apply in the
+ * same way. Its commit also expects the bucket and the basis of the decision to be unchanged. So it cannot follow an
+ * overwrite, a change of tags, the removal of the rule or a move of the home.
  */
-
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
 import { type Expectation, type Kv, withCommit } from '../../kv/kv.ts';
+import { findBucket, listBuckets } from '../buckets.ts';
 import { lifecycleOrigin } from '../events.ts';
 import { keepsVersions, mayHaveSeveralNulls } from '../find-version.ts';
 import { removeUpload } from '../parts.ts';
 import type { BucketRecord } from '../records/bucket.ts';
-import { isPassive, requireHome } from '../replicated.ts';
+import { isPassive, isStandby, requireHome } from '../replicated.ts';
 import { maxInsertedDistance, realIdOf, type Stamps, versionIdOf } from '../stamps.ts';
-import { type Stored, unchanged } from '../stored.ts';
-import { removeParts } from '../uploads.ts';
+import { type Stored, scanRecords, unchanged } from '../stored.ts';
+import { noUpload, removeParts, type UploadRecord, uploadCodec, uploadsIn } from '../uploads.ts';
 import { removeVersion } from '../versions.ts';
 import type { DueUpload, DueVersion } from './find-due.ts';
 
@@ -57,6 +57,42 @@ export async function expireUpload(kv: Kv, { upload, basis = [] }: Abortable, ex
   const outcome = await outcomeOf(removeUpload(guarded, { bucket, upload, stamps }, { signal }));
   if (outcome === 'expired') await removeParts(kv, upload.record.id, { signal });
   return outcome;
+}
+
+/**
+ * Aborts the uploads that cannot be completed any more, because this site no longer accepts writes to their bucket. A
+ * standby keeps those whose ends it will find in the bucket's log.
+ */
+export async function abortStrandedUploads(kv: Kv, stamps: Stamps, options: CallOptions = {}): Promise<void> {
+  const isStranded = (bucket: BucketRecord, { isLogged }: UploadRecord) =>
+    isPassive(bucket) && !(isStandby(bucket) && isLogged === true);
+  for (const bucket of (await listBuckets(kv, options)).filter(isPassive))
+    await abortUploadsIf(kv, { bucket, stamps, isDue: isStranded }, options);
+}
+
+type Selection = {
+  readonly bucket: BucketRecord;
+  readonly stamps: Stamps;
+  /** Gets the bucket as the commit expects it, because this site may have begun to accept writes meanwhile. */
+  readonly isDue: (bucket: BucketRecord, upload: UploadRecord) => boolean;
+};
+
+/** Aborts those uploads of a bucket that are due, and deletes their parts. */
+export async function abortUploadsIf(kv: Kv, selection: Selection, options: CallOptions): Promise<void> {
+  const { stamps, isDue } = selection;
+  const { id, name } = selection.bucket;
+  for await (const upload of scanRecords(kv, uploadCodec, uploadsIn(id), options)) {
+    if (!isDue(selection.bucket, upload.record)) continue;
+    const check = (now: BucketRecord) => {
+      if (now.id !== id || !isDue(now, upload.record)) throw noUpload(upload.record.id);
+    };
+    try {
+      await removeUpload(kv, { bucket: await findBucket(kv, name, options), upload, stamps, check }, options);
+      await removeParts(kv, upload.record.id, options);
+    } catch (error) {
+      if (!isCopysetError(error, 'not_found')) throw error;
+    }
+  }
 }
 
 /** Whether the version's data is deleted. Otherwise it is only hidden by a delete marker. */

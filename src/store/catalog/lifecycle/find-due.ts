@@ -12,9 +12,9 @@ import { keepsVersions, stillCurrent } from '../find-version.ts';
 import { protectionOf } from '../object-lock.ts';
 import type { BucketRecord } from '../records/bucket.ts';
 import type { Lifecycle, LifecycleRule } from '../records/lifecycle.ts';
-import { type UploadRecord, uploadCodec, uploadsIn } from '../records/upload.ts';
 import { type VersionRecord, versionCodec, versionsIn, versionsOf } from '../records/version.ts';
 import { emptyRange, type Scanned, scanRecords, unchanged } from '../stored.ts';
+import { type UploadRecord, uploadCodec, uploadsIn } from '../uploads.ts';
 import { CommittedObjects } from './committed.ts';
 import {
   type Expiration,

@@ -6,8 +6,8 @@
 import { memoize } from '../../../base/collections/memoize.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { Lifecycle, LifecycleRule } from '../records/lifecycle.ts';
-import type { UploadRecord } from '../records/upload.ts';
 import type { VersionRecord } from '../records/version.ts';
+import type { UploadRecord } from '../uploads.ts';
 
 export type Expiration = { readonly atMs: number; readonly ruleId: string };
 

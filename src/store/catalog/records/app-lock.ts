@@ -1,9 +1,24 @@
-/** The locks that applications take to exclude each other. They have nothing to do with S3 Object Lock. */
+/**
+ * The records of the locks that applications take to exclude each other; ../app-locks.ts explains the protocol. They
+ * have nothing to do with S3 Object Lock.
+ */
 import { utf8 } from '../../../base/bytes.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
-import { flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import {
+  defineRecord,
+  flagField,
+  idField,
+  idKey,
+  keyOf,
+  listField,
+  optional,
+  type RecordOf,
+  rangeOf,
+  recordField,
+  required,
+  textField,
+  uintField,
+} from '../codec.ts';
 
 /** The catalog in which the record was written, and the bucket's roles at that time. See `isInForce`. */
 const validityFields = {

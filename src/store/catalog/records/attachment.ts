@@ -13,16 +13,22 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import {
   bytesField,
+  defineRecord,
   enumField,
   flagField,
   idField,
+  idKey,
+  keyOf,
   listField,
+  optional,
+  type RecordOf,
+  rangeOf,
   recordField,
+  required,
   textField,
+  textKey,
   uintField,
-} from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+} from '../codec.ts';
 import type { BucketRecord } from './bucket.ts';
 
 const targetFields = {

@@ -1,7 +1,5 @@
 /** The buckets that have changed most recently. ../bucket-view.ts explains the purpose of this record. */
-import { idField, listField, recordField, textField } from '../codec/fields.ts';
-import { keyOf } from '../codec/keys.ts';
-import { defineRecord, type RecordOf, required } from '../codec/record.ts';
+import { defineRecord, idField, keyOf, listField, type RecordOf, recordField, required, textField } from '../codec.ts';
 
 const changeCodec = defineRecord('changed bucket', 1, {
   /** The id that the record had before the bucket changed. */

@@ -1,7 +1,5 @@
-/** A counter of buckets. The site has as many buckets as all counters together; see ../bucket-count.ts. */
-import { uintField } from '../codec/fields.ts';
-import { keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, required } from '../codec/record.ts';
+/** A counter of buckets. The site has as many buckets as all counters together; see ../buckets.ts. */
+import { defineRecord, keyOf, rangeOf, required, uintField } from '../codec.ts';
 
 export const bucketCountCodec = defineRecord('count of buckets', 1, { buckets: required(1, uintField) });
 

@@ -4,15 +4,25 @@
  * features/sites/protocol/log/invariants.ts asserts the invariants of these records.
  */
 import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
-import { bytesField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import {
+  bytesField,
+  defineRecord,
+  idField,
+  idKey,
+  keyOf,
+  listField,
+  optional,
+  type RecordOf,
+  rangeOf,
+  recordField,
+  required,
+  textField,
+  uintField,
+} from '../codec.ts';
+import { partCodec, uploadCodec } from '../uploads.ts';
 import { appLockCodec } from './app-lock.ts';
 import { bucketCodec } from './bucket.ts';
-import { cursorKey } from './cursor.ts';
-import { logPositionField } from './log-position.ts';
-import { partCodec } from './part.ts';
-import { uploadCodec } from './upload.ts';
+import { logPositionField } from './bucket-sites.ts';
 import { versionCodec, versionNameCodec } from './version.ts';
 
 const endedUploadFields = {
@@ -103,7 +113,7 @@ const appendCodec = defineRecord('append to a log', 1, {
   number: required(2, uintField),
 });
 
-/** Every cursor begins with a revision (cursor.ts). The catalog keeps its change log after that revision. */
+/** Every cursor begins with a revision (../positions.ts). The catalog keeps its change log after that revision. */
 const cursorFields = {
   /** All changes up to this revision are logged. Invariant: within a generation, the cursor never moves back. */
   revision: required(1, uintField),
@@ -120,4 +130,3 @@ const cursorFields = {
 /** How far the writer of the bucket logs has read the catalog's change log. */
 export type LogCursor = RecordOf<typeof cursorFields>;
 export const logCursorCodec = defineRecord('cursor of the bucket logs', 1, cursorFields);
-export const logCursorKey = cursorKey('bucket logs');

@@ -1,20 +1,30 @@
-/** A bucket and its settings. It is found by name; its content is stored under its id. */
-
+/**
+ * The record of a bucket with all its settings, and the table that says which of them are copied where.
+ *
+ * A bucket is found by its name. Its content is stored under its id, so a later bucket of the same name inherits
+ * nothing. Replicas, edges and restored buckets each get only some of the fields, which `fieldsFor` selects.
+ */
 import { cannedAcls, objectOwnerships } from '../../../contracts/s3/acl.ts';
 import { codeOfClass, fragmentCount } from '../../../contracts/storage/erasure-code.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import {
+  decodeOnce,
+  defineRecord,
   enumField,
   flagField,
   idField,
+  keyOf,
   listField,
+  optional,
+  type RecordOf,
+  rangeOf,
   recordField,
+  required,
   textField,
+  textKey,
   textMapField,
   uintField,
-} from '../codec/fields.ts';
-import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
-import { decodeOnce, defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+} from '../codec.ts';
 import { lockTermField } from './app-lock.ts';
 import { bucketSitesField } from './bucket-sites.ts';
 import { bucketEncryptionField } from './encryption.ts';
@@ -64,7 +74,6 @@ const hubNamespacesFields = {
   isRestricted: optional(2, flagField),
 };
 
-/** Each field also has a row in ../bucket-travel.ts. */
 /** contracts/checkpoints/contract.ts explains the fields. */
 const checkpointRuleCodec = defineRecord('checkpoint rule', 1, {
   pattern: required(1, textField),
@@ -75,6 +84,7 @@ const checkpointRuleCodec = defineRecord('checkpoint rule', 1, {
   allowsSmaller: optional(7, flagField),
 });
 
+/** Each field also has a row in `travel`. */
 const fields = {
   id: required(1, idField<BucketId>()),
   name: required(2, textField),
@@ -147,7 +157,7 @@ const fields = {
   checkpointRules: optional(66, listField(recordField(checkpointRuleCodec))),
   /** For each kind of rules, the team that last stored one. */
   ruleTeams: optional(91, textMapField),
-  /** The option `buckets` has created the bucket. See ../placeholders.ts. */
+  /** The option `buckets` has created the bucket. See `isPlaceholder` in ../buckets.ts. */
   isFromOption: optional(97, flagField),
 };
 
@@ -204,4 +214,133 @@ export const ruleKinds = ['lifecycle', 'checkpointRules', 'notifications'] as co
 /** Returns the team that is charged for applying these rules. The server's own rules count as the root key's. */
 export function teamOfRules({ ruleTeams }: BucketRecord, kind: (typeof ruleKinds)[number]): string {
   return ruleTeams?.[kind] ?? 'root';
+}
+
+/** Says where a field of a bucket is copied to. A field without a row in `travel` does not compile. */
+type Travel = {
+  /**
+   * The field is the same in all sites: only the home changes it, verification compares it, and a rejoin replaces it
+   * with the home's value. Each site has its own value of any other field, and keeps that value at a rejoin.
+   */
+  readonly replica: boolean;
+  /** Edges get the field. An edge is not trusted, so it gets only what it needs to answer reads. */
+  readonly edge: boolean;
+  /**
+   * The local bucket in which a rejoin sets writes aside inherits the field. It gets no policy, because only the root
+   * key may use it, and no rule that deletes. Its versions keep their own locks.
+   */
+  readonly setAside: boolean;
+  /** A bucket that a restore or an undo creates under its original name gets the field. */
+  readonly restore: boolean;
+  /** A bucket that they create under another name gets the field. It must grant no access and send no events. */
+  readonly renamedRestore: boolean;
+};
+
+const travel = {
+  // What identifies the bucket. A new replica takes these fields from the home's offer, once.
+  id: { replica: false, edge: true, setAside: false, restore: false, renamedRestore: false },
+  name: { replica: false, edge: true, setAside: false, restore: false, renamedRestore: false },
+  createdAtMs: { replica: false, edge: true, setAside: false, restore: true, renamedRestore: true },
+
+  // How each site stores the bucket. A restore chooses anew, because the store's disks may be different.
+  copies: { replica: false, edge: true, setAside: true, restore: false, renamedRestore: false },
+  hasChosenCopies: { replica: false, edge: false, setAside: true, restore: false, renamedRestore: false },
+  writeQuorum: { replica: false, edge: true, setAside: true, restore: false, renamedRestore: false },
+  blockBytes: { replica: false, edge: true, setAside: true, restore: true, renamedRestore: true },
+  classId: { replica: false, edge: false, setAside: true, restore: false, renamedRestore: false },
+  formerClasses: { replica: false, edge: false, setAside: true, restore: false, renamedRestore: false },
+
+  // A restore sets the quota when it ends, because setting a quota counts the objects. For the same reason, a standby
+  // with automatic failover sets the home's quota itself (features/sites/link/follow-quota.ts).
+  quotaBytes: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
+  isQuotaShared: { replica: true, edge: false, setAside: false, restore: false, renamedRestore: false },
+
+  // What clients configure.
+  versioning: { replica: true, edge: true, setAside: false, restore: true, renamedRestore: true },
+  tags: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
+  policy: { replica: true, edge: true, setAside: false, restore: true, renamedRestore: false },
+  cors: { replica: true, edge: true, setAside: false, restore: true, renamedRestore: true },
+  publicAccessBlock: { replica: true, edge: true, setAside: true, restore: true, renamedRestore: true },
+  lifecycle: { replica: true, edge: true, setAside: false, restore: true, renamedRestore: true },
+  acl: { replica: true, edge: true, setAside: false, restore: true, renamedRestore: false },
+  ownership: { replica: true, edge: true, setAside: false, restore: true, renamedRestore: false },
+  isOwnershipDeleted: { replica: true, edge: true, setAside: false, restore: true, renamedRestore: true },
+  md5Etags: { replica: true, edge: true, setAside: true, restore: true, renamedRestore: true },
+  objectLock: { replica: true, edge: true, setAside: false, restore: true, renamedRestore: true },
+  lockPreparedAt: { replica: true, edge: false, setAside: false, restore: false, renamedRestore: false },
+  encryption: { replica: true, edge: false, setAside: true, restore: true, renamedRestore: true },
+  notifications: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: false },
+  checkpointRules: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
+  hubNamespaces: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
+
+  // What Copyset records for itself. The roles in `sites` have their own protocol.
+  firstId: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: false },
+  undoOf: { replica: true, edge: false, setAside: false, restore: false, renamedRestore: false },
+  settingsCount: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
+  ruleTeams: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
+  lockTerm: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
+  isRootOnly: { replica: false, edge: false, setAside: false, restore: true, renamedRestore: true },
+  isFromOption: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
+  sites: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
+  pendingQuotaBytes: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
+  pausedUntilMs: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
+  setAsideFrom: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
+  restore: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
+  unseenWrites: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
+
+  // The fields that only a newer release knows.
+  unknownFields: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
+} as const satisfies Record<keyof BucketRecord, Travel>;
+
+type Field = keyof typeof travel;
+type FieldFor<To extends keyof Travel> = { [F in Field]: (typeof travel)[F][To] extends true ? F : never }[Field];
+
+const fieldNames = Object.keys(travel) as readonly Field[];
+
+/** Returns the fields of one column. An unset field is included as undefined, so spreading the result clears it. */
+export function fieldsFor<To extends keyof Travel>(to: To, bucket: BucketRecord): Pick<BucketRecord, FieldFor<To>> {
+  const entries = fieldNames.filter((field) => travel[field][to]).map((field) => [field, bucket[field]]);
+  return Object.fromEntries(entries);
+}
+
+/** Returns the settings that are the same in all sites. */
+export function sharedSettings(bucket: BucketRecord) {
+  return { ...fieldsFor('replica', bucket), unknownFields: bucket.unknownFields ?? [] };
+}
+
+/** The names of the settings that are the same in all sites. */
+export const sharedFields: readonly Field[] = fieldNames.filter((field) => travel[field].replica);
+
+type StoredAs = Pick<BucketRecord, 'copies' | 'hasChosenCopies' | 'writeQuorum' | 'blockBytes' | 'classId'>;
+
+/** Returns the fields that say how this site stores a bucket, from an earlier record of it or from the defaults. */
+export function storedAs({ copies, hasChosenCopies, writeQuorum, blockBytes, classId }: StoredAs): StoredAs {
+  return { copies, hasChosenCopies, writeQuorum, blockBytes, classId };
+}
+
+/**
+ * Returns the settings of a bucket that a restore or an undo creates from the record of an earlier one. Under another
+ * name than its own, the bucket grants no access.
+ */
+export function settingsUnder(name: string, saved: BucketRecord) {
+  if (name === saved.name) return { ...fieldsFor('restore', saved), firstId: lastingIdOf(saved) };
+  const policy = denialsFor(name, saved.policy);
+  return { ...fieldsFor('renamedRestore', saved), policy, ownership: 'BucketOwnerEnforced' as const };
+}
+
+type Statement = Readonly<Record<string, unknown>>;
+
+/**
+ * Returns the statements of a stored policy that deny, for the bucket `name`, or undefined if there are none. Without
+ * them, a key that may read all buckets could read the copy of what the original keeps from it.
+ */
+function denialsFor(name: string, policy: string | undefined): string | undefined {
+  const parsed = JSON.parse(policy ?? '{}') as { readonly Statement?: Statement | Statement[] };
+  const rename = (arn: unknown) => String(arn).replace(/^arn:aws:s3:::[^/*]+/, `arn:aws:s3:::${name}`);
+  const denials = [parsed.Statement ?? []].flat().filter(({ Effect }) => Effect === 'Deny');
+  const Statement = denials.map((statement) => {
+    const element = 'Resource' in statement ? 'Resource' : 'NotResource';
+    return { ...statement, [element]: [statement[element]].flat().map(rename) };
+  });
+  return Statement.length === 0 ? undefined : JSON.stringify({ ...parsed, Statement });
 }

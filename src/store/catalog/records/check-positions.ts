@@ -1,6 +1,14 @@
 /** The positions of scrubs and of the searches for missing blocks. They are stored inside job-position.ts. */
-import { bytesField, flagField, textField, uintField } from '../codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import {
+  bytesField,
+  defineRecord,
+  flagField,
+  optional,
+  type RecordOf,
+  required,
+  textField,
+  uintField,
+} from '../codec.ts';
 
 const scrubFields = {
   beganAtMs: required(1, uintField),

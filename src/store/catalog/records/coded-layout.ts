@@ -6,8 +6,16 @@ import { partitionCount } from '../../../contracts/storage/block-name.ts';
 import { codeOfClass, fragmentCount } from '../../../contracts/storage/erasure-code.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { type ClassLayout, type CodedSlots, codedLayout, type Slot } from '../../layout/layout.ts';
-import { type FieldCodec, idField, listField, textField, uintField } from '../codec/fields.ts';
-import { defineRecord, optional, required } from '../codec/record.ts';
+import {
+  defineRecord,
+  type FieldCodec,
+  idField,
+  listField,
+  optional,
+  required,
+  textField,
+  uintField,
+} from '../codec.ts';
 
 export const codedLayoutVersion = 2;
 

@@ -1,8 +1,6 @@
 /** Says how many versions with one content id are charged to a bucket's quota as one. See ../shared-content.ts. */
 import type { BucketId } from '../../../contracts/storage/ids.ts';
-import { uintField } from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, required } from '../codec/record.ts';
+import { defineRecord, idKey, keyOf, rangeOf, required, uintField } from '../codec.ts';
 
 export const contentCountCodec = defineRecord('count of shared content', 1, { versions: required(1, uintField) });
 

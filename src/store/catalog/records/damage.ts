@@ -1,7 +1,5 @@
 /** The damage in a shared catalog. The record exists from a finding until a verification finds nothing. */
-import { listField, textField } from '../codec/fields.ts';
-import { keyOf } from '../codec/keys.ts';
-import { defineRecord, required } from '../codec/record.ts';
+import { defineRecord, keyOf, listField, required, textField } from '../codec.ts';
 
 export const damageCodec = defineRecord('damage', 1, { problems: required(1, listField(textField)) });
 

@@ -2,9 +2,18 @@
  * The random key that encrypts the secrets of access keys. The data key itself is stored encrypted with the root key.
  * While the root key is being replaced, it is stored twice, and the copy for the newer root key comes last.
  */
-import { bytesField, flagField, listField, recordField, textField } from '../codec/fields.ts';
-import { keyOf } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import {
+  bytesField,
+  defineRecord,
+  flagField,
+  keyOf,
+  listField,
+  optional,
+  type RecordOf,
+  recordField,
+  required,
+  textField,
+} from '../codec.ts';
 
 const replacementFields = {
   /** The id of the root key that is being replaced. */

@@ -1,7 +1,5 @@
 /** The last date that the store has accepted. maintenance/store-date.ts explains its purpose. */
-import { uintField } from '../codec/fields.ts';
-import { keyOf } from '../codec/keys.ts';
-import { defineRecord, type RecordOf, required } from '../codec/record.ts';
+import { defineRecord, keyOf, type RecordOf, required, uintField } from '../codec.ts';
 
 const fields = {
   atMs: required(1, uintField),

@@ -1,6 +1,16 @@
 /** How an object is encrypted, and how a bucket encrypts new objects. */
-import { bytesField, enumField, flagField, recordField, runsField, textField } from '../codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import {
+  bytesField,
+  defineRecord,
+  enumField,
+  flagField,
+  optional,
+  type RecordOf,
+  recordField,
+  required,
+  runsField,
+  textField,
+} from '../codec.ts';
 
 const kindField = enumField(['sse-s3', 'sse-kms', 'sse-c']);
 

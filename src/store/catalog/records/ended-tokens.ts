@@ -1,7 +1,15 @@
 /** One scope's used sign-in links and ended console sessions. */
-import { listField, recordField, textField, uintField } from '../codec/fields.ts';
-import { keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, type RecordOf, required } from '../codec/record.ts';
+import {
+  defineRecord,
+  keyOf,
+  listField,
+  type RecordOf,
+  rangeOf,
+  recordField,
+  required,
+  textField,
+  uintField,
+} from '../codec.ts';
 
 const tokenFields = { id: required(1, textField), expiresAtMs: required(2, uintField) };
 

@@ -2,9 +2,18 @@
  * The record of an event that waits for a webhook. The commit of a change writes it (../events.ts), and features/events
  * delivers and deletes it.
  */
-import { textField, uintField } from '../codec/fields.ts';
-import { keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import {
+  defineRecord,
+  keyOf,
+  optional,
+  type RecordOf,
+  rangeOf,
+  required,
+  terminator,
+  textField,
+  textKey,
+  uintField,
+} from '../codec.ts';
 
 const eventFields = {
   /** A name from `eventNames`, or `TestEvent`. */

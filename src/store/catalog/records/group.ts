@@ -5,9 +5,21 @@
  */
 import { present } from '../../../base/assert.ts';
 import { utf8 } from '../../../base/bytes.ts';
-import { bytesField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
-import { keyOf, textKey } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import {
+  bytesField,
+  defineRecord,
+  flagField,
+  idField,
+  keyOf,
+  listField,
+  optional,
+  type RecordOf,
+  recordField,
+  required,
+  textField,
+  textKey,
+  uintField,
+} from '../codec.ts';
 
 const id = idField<string>();
 

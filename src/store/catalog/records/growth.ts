@@ -2,9 +2,16 @@
  * How the stored data has grown recently. The record has durations instead of times, so it does not depend on any
  * wall clock.
  */
-import { floatField, listField, recordField, uintField } from '../codec/fields.ts';
-import { keyOf } from '../codec/keys.ts';
-import { defineRecord, type RecordOf, required } from '../codec/record.ts';
+import {
+  defineRecord,
+  floatField,
+  keyOf,
+  listField,
+  type RecordOf,
+  recordField,
+  required,
+  uintField,
+} from '../codec.ts';
 
 const intervalFields = {
   durationMs: required(1, uintField),

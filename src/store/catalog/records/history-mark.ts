@@ -3,9 +3,17 @@
  * marks. So no other process can make up for a mark that a restore has removed, however much it writes.
  */
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
-import { idField, uintField } from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import {
+  defineRecord,
+  idField,
+  idKey,
+  keyOf,
+  optional,
+  type RecordOf,
+  rangeOf,
+  required,
+  uintField,
+} from '../codec.ts';
 
 const fields = {
   writer: required(1, idField<string>()),

@@ -7,9 +7,21 @@ import { asBuffer } from '../../../base/bytes.ts';
 import { ByteReader, ByteWriter } from '../../../base/streams/byte-stream.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { ClassLayout, Copyset, PlacementRule } from '../../layout/layout.ts';
-import { cachedField, type FieldCodec, idField, listField, textField, uintField } from '../codec/fields.ts';
-import { keyOf, rangeOf, uint16Key } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordCodec, required } from '../codec/record.ts';
+import {
+  cachedField,
+  defineRecord,
+  type FieldCodec,
+  idField,
+  keyOf,
+  listField,
+  optional,
+  type RecordCodec,
+  rangeOf,
+  required,
+  textField,
+  uint16Key,
+  uintField,
+} from '../codec.ts';
 import { codedLayoutVersion, decodeCodedLayout, encodeCodedLayout } from './coded-layout.ts';
 
 const copysetField = listField(idField<VolumeId>());

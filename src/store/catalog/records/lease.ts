@@ -4,9 +4,19 @@
  */
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import type { ProcessId, VolumeId } from '../../../contracts/storage/ids.ts';
-import { flagField, idField, listField, textField, uintField } from '../codec/fields.ts';
-import { keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import {
+  defineRecord,
+  flagField,
+  idField,
+  keyOf,
+  listField,
+  optional,
+  type RecordOf,
+  rangeOf,
+  required,
+  textField,
+  uintField,
+} from '../codec.ts';
 
 const leaseFields = {
   /**

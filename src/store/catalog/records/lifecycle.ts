@@ -2,17 +2,22 @@
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import {
   bytesField,
+  defineRecord,
   enumField,
   flagField,
   idField,
+  idKey,
+  keyOf,
   listField,
+  optional,
+  type RecordOf,
+  rangeOf,
   recordField,
+  required,
   textField,
   textMapField,
   uintField,
-} from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+} from '../codec.ts';
 
 const ruleFields = {
   id: required(1, textField),

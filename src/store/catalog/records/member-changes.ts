@@ -1,6 +1,5 @@
 /** The changes that a site has decided for the members of its own etcd. See managed-etcd/members/coordinator.ts. */
-import { listField, textField, uintField } from '../codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { defineRecord, listField, optional, type RecordOf, required, textField, uintField } from '../codec.ts';
 
 const fields = {
   /** Increases with every commit, so that a decision which rests on an older record cannot be committed. */

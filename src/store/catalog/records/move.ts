@@ -5,9 +5,17 @@
  */
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import type { Put } from '../../kv/kv.ts';
-import { idField, textField, uintField } from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, type RecordOf, required } from '../codec/record.ts';
+import {
+  defineRecord,
+  idField,
+  idKey,
+  keyOf,
+  type RecordOf,
+  rangeOf,
+  required,
+  textField,
+  uintField,
+} from '../codec.ts';
 import type { BucketRecord } from './bucket.ts';
 
 const fields = {

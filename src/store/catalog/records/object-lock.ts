@@ -1,7 +1,6 @@
 /** The fields of object lock in the records of buckets, versions and uploads. */
 import { retentionModes } from '../../../contracts/s3/object-lock.ts';
-import { enumField, flagField, idField, recordField, uintField } from '../codec/fields.ts';
-import { defineRecord, optional, required } from '../codec/record.ts';
+import { defineRecord, enumField, flagField, idField, optional, recordField, required, uintField } from '../codec.ts';
 
 const mode = required(1, enumField(retentionModes));
 

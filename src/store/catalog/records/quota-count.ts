@@ -5,10 +5,21 @@
 import { present } from '../../../base/assert.ts';
 import { concatBytes, prefixEnd, successor } from '../../../base/bytes.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
-import { bytesField, flagField, listField, recordField, textField, uintField } from '../codec/fields.ts';
-import { defineRecord, optional, type RecordCodec, type RecordOf, required } from '../codec/record.ts';
+import {
+  bytesField,
+  defineRecord,
+  flagField,
+  listField,
+  optional,
+  type RecordCodec,
+  type RecordOf,
+  recordField,
+  required,
+  textField,
+  uintField,
+} from '../codec.ts';
+import { jobPositionCodec, jobPositionKey } from '../positions.ts';
 import type { BucketRecord } from './bucket.ts';
-import { jobPositionCodec, jobPositionKey } from './job-position.ts';
 
 /** The usage that the versions before the key `from` had at `revision`. */
 const subtotalFields = {

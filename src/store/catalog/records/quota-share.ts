@@ -4,9 +4,7 @@
  * Shares come in pages of 16, and only large sites have more than one page (quota-pages.ts).
  */
 import type { BucketId } from '../../../contracts/storage/ids.ts';
-import { uintField } from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { defineRecord, idKey, keyOf, optional, type RecordOf, rangeOf, required, uintField } from '../codec.ts';
 
 const fields = {
   /** The free space in this share. The free space of all shares adds up to the quota minus the usage. */

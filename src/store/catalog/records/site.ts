@@ -6,9 +6,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { Kv } from '../../kv/kv.ts';
-import { textField } from '../codec/fields.ts';
-import { keyOf } from '../codec/keys.ts';
-import { defineRecord, required } from '../codec/record.ts';
+import { defineRecord, keyOf, required, textField } from '../codec.ts';
 import { readRecord, transact, unchanged } from '../stored.ts';
 
 /** Where the other nodes reach a node. Each address is `host:port`. */

@@ -4,9 +4,20 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { accountIdOf, type StoreId } from '../../../contracts/storage/ids.ts';
 import type { Kv } from '../../kv/kv.ts';
-import { bytesField, enumField, idField, recordField, textField, uintField } from '../codec/fields.ts';
-import { keyOf } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordCodec, type RecordOf, required } from '../codec/record.ts';
+import {
+  bytesField,
+  defineRecord,
+  enumField,
+  idField,
+  keyOf,
+  optional,
+  type RecordCodec,
+  type RecordOf,
+  recordField,
+  required,
+  textField,
+  uintField,
+} from '../codec.ts';
 import { readRecord, type Stored } from '../stored.ts';
 
 const migrationFields = {

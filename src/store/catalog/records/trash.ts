@@ -1,8 +1,6 @@
 /** A block that garbage collection found unreferenced. A write that needs the block deletes the record. */
 import { type BlockName, decodeBlockName, encodeBlockName } from '../../../contracts/storage/block-name.ts';
-import { uintField } from '../codec/fields.ts';
-import { keyOf, rangeOf, uint16Key } from '../codec/keys.ts';
-import { defineRecord, type RecordOf, required } from '../codec/record.ts';
+import { defineRecord, keyOf, type RecordOf, rangeOf, required, uint16Key, uintField } from '../codec.ts';
 
 const fields = {
   sinceMs: required(2, uintField),

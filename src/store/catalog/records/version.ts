@@ -1,27 +1,37 @@
 /**
- * A version of an object: its metadata and its blocks. A small object lists its blocks in the record, a large one
- * refers to a manifest (a tree of references, stored as blocks). The versions of a key are sorted newest first.
+ * The record of a version of an object, with its metadata and its blocks, and the tombstone that its removal can leave.
+ * A small object lists its blocks in the record, and a large one refers to a manifest, which is a tree of references
+ * that is stored as blocks. The versions of a key are sorted newest first.
  */
-
 import { equalBytes, hex, successor } from '../../../base/bytes.ts';
 import { cannedAcls } from '../../../contracts/s3/acl.ts';
 import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
+import type { Put } from '../../kv/kv.ts';
 import {
   type BlockRef,
   blockRefField,
   bytesField,
   checksumField,
+  defineRecord,
+  descendingKey,
   enumField,
   flagField,
   idField,
+  idKey,
+  keyOf,
   listField,
+  optional,
+  type RecordOf,
+  rangeOf,
+  required,
   runsField,
+  terminator,
   textField,
+  textKey,
   textMapField,
+  uint16Key,
   uintField,
-} from '../codec/fields.ts';
-import { descendingKey, idKey, keyOf, rangeOf, terminator, textKey, uint16Key } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+} from '../codec.ts';
 import { encryptionField } from './encryption.ts';
 import { versionLockField } from './object-lock.ts';
 
@@ -94,7 +104,7 @@ const fields = {
   contentId: optional(55, bytesField),
   /** In a version that was restored: the id of its original. In a rejoin's marker: the version that was removed. */
   undoOf: optional(70, textField),
-  /** Only in a kept version (kept.ts): when this site removed it. */
+  /** Only in a kept version (../kept.ts): when this site removed it. */
   removedAtMs: optional(71, uintField),
   /** Only in a bucket with a quota: the upload that has made this version, and whose result goes with it. */
   uploadId: optional(76, idField<UploadId>()),
@@ -182,3 +192,25 @@ export function versionsIn(bucket: BucketId, prefix = ''): { from: Uint8Array; t
 }
 
 export const allVersions = rangeOf('object');
+
+/**
+ * A tombstone records that a version of a replicated bucket was removed. Only a tombstone removes a version in another
+ * site; the absence of a version never does. A site never has both a version and its tombstone, because one commit
+ * replaces the former with the latter. features/sites/link/drop-tombstones.ts says when a tombstone may be dropped.
+ */
+const tombstoneFields = { ...versionNameFields, removedAtMs: required(4, uintField) };
+
+export const tombstoneCodec = defineRecord('tombstone', 1, tombstoneFields);
+
+export function tombstoneKey(bucket: BucketId, version: VersionName): Uint8Array {
+  return keyOf('tombstone', ...versionKeyParts(bucket, version));
+}
+
+export function tombstonePut(bucket: BucketId, { key, stamp, site }: VersionName, removedAtMs: number): Put {
+  const value = tombstoneCodec.encode({ key, stamp, site, removedAtMs: Math.floor(removedAtMs) });
+  return { key: tombstoneKey(bucket, { key, stamp, site }), value };
+}
+
+export function tombstonesIn(bucket: BucketId): { from: Uint8Array; to: Uint8Array } {
+  return rangeOf('tombstone', idKey(bucket));
+}

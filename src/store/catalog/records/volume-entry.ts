@@ -3,17 +3,22 @@ import { hex } from '../../../base/bytes.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { DomainPath } from '../../layout/layout.ts';
 import {
+  defineRecord,
   enumField,
   type FieldCodec,
   flagField,
   floatField,
   idField,
+  idKey,
+  keyOf,
   listField,
+  optional,
+  type RecordOf,
+  rangeOf,
+  required,
   textField,
   uintField,
-} from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+} from '../codec.ts';
 
 /**
  * - active: stores new blocks

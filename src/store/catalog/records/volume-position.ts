@@ -4,9 +4,20 @@
  * backup.
  */
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
-import { flagField, idField, listField, textField, uintField } from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import {
+  defineRecord,
+  flagField,
+  idField,
+  idKey,
+  keyOf,
+  listField,
+  optional,
+  type RecordOf,
+  rangeOf,
+  required,
+  textField,
+  uintField,
+} from '../codec.ts';
 
 const fields = {
   volume: required(1, idField<VolumeId>()),

@@ -7,8 +7,7 @@ import { maxNodeSkewMs, systemClock } from '../../../base/clock.ts';
 import { printChecked, readChecked } from '../../../base/encryption/checked-text.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
-import { bytesField, listField, textField } from '../../catalog/codec/fields.ts';
-import { defineRecord, type RecordOf, required } from '../../catalog/codec/record.ts';
+import { bytesField, defineRecord, listField, type RecordOf, required, textField } from '../../catalog/codec.ts';
 import type { SiteRecord } from '../../catalog/records/site.ts';
 import { invitationSecret } from '../../startup/site/site-key.ts';
 

@@ -5,9 +5,9 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { counterCount } from '../../catalog/bucket-count.ts';
-import { changeBucket, findBucket } from '../../catalog/buckets.ts';
-import type { RecordCodec } from '../../catalog/codec/record.ts';
+import { changeBucket, counterCount, findBucket } from '../../catalog/buckets.ts';
+import type { RecordCodec } from '../../catalog/codec.ts';
+import { allTallies, keptIn, recordBytesOf, type Tally, tallyCodec } from '../../catalog/kept.ts';
 import { grantorOf, validityIn } from '../../catalog/lock-tokens.ts';
 import { finishPendingQuota } from '../../catalog/quotas.ts';
 import { appLockCodec, appLocksIn } from '../../catalog/records/app-lock.ts';
@@ -21,7 +21,6 @@ import {
 import { type BucketRecord, bucketCodec, bucketRange } from '../../catalog/records/bucket.ts';
 import { bucketCountCodec, bucketCountKey } from '../../catalog/records/bucket-count.ts';
 import { groupCodec, groupKey, selfOf } from '../../catalog/records/group.ts';
-import { allTallies, keptIn, recordBytesOf, type Tally, tallyCodec } from '../../catalog/records/kept.ts';
 import { stampBoundCodec, stampBoundKey } from '../../catalog/records/stamp-bound.ts';
 import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
 import { allVersions, versionCodec } from '../../catalog/records/version.ts';

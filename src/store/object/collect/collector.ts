@@ -14,23 +14,28 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { inBatches } from '../../../base/async/batches.ts';
 import { allDone } from '../../../base/async/promises.ts';
-import type { Clock } from '../../../base/clock.ts';
-import { isMisdated } from '../../../base/clock.ts';
+import { type Clock, isMisdated } from '../../../base/clock.ts';
 import { once } from '../../../base/collections/memoize.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { BucketId, UploadId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
-import { absenceCheck, beginReads } from '../../catalog/confirm-reads.ts';
-import { lifetimeOfEarlyPart } from '../../catalog/early-parts.ts';
-import { abortStrandedUploads } from '../../catalog/parts.ts';
-import { allParts, type PartRecord, partCodec } from '../../catalog/records/part.ts';
-import { type RepairRecord, repairCodec } from '../../catalog/records/repair-entry.ts';
-import { allUploads, uploadCodec, uploadKey } from '../../catalog/records/upload.ts';
-import { dequeueRepair } from '../../catalog/repair-queue.ts';
+import { abortStrandedUploads } from '../../catalog/lifecycle/expire.ts';
+import { dequeueRepair, type RepairRecord, repairCodec } from '../../catalog/repair-queue.ts';
 import { Stamps } from '../../catalog/stamps.ts';
-import { absent, type Stored, scanRecords } from '../../catalog/stored.ts';
+import { absenceCheck, absent, beginReads, type Stored, scanRecords } from '../../catalog/stored.ts';
 import { type ConfirmCatalog, readTrash, type TrashEntry } from '../../catalog/trash.ts';
-import { expireFinishedUploads, removeParts, removeUploadsOf } from '../../catalog/uploads.ts';
+import {
+  allParts,
+  allUploads,
+  expireFinishedUploads,
+  lifetimeOfEarlyPart,
+  type PartRecord,
+  partCodec,
+  removeParts,
+  removeUploadsOf,
+  uploadCodec,
+  uploadKey,
+} from '../../catalog/uploads.ts';
 import type { Kv, Revision } from '../../kv/kv.ts';
 import { untilAnswered, withRepeatedCommits, withRetriedReads } from '../../kv/retried-reads.ts';
 import type { BlockStore } from '../../replica/block-store.ts';

@@ -23,18 +23,16 @@ import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.t
 import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
-import { keyPrefixes } from '../../catalog/codec/keys.ts';
-import { openCursor, removeCursor } from '../../catalog/cursors.ts';
+import { keyPrefixes } from '../../catalog/codec.ts';
+import { allKept, isKeptKey } from '../../catalog/kept.ts';
+import { logCursorKey, openCursor, removeCursor } from '../../catalog/positions.ts';
 import {
   allLogBatches,
   allLogHeads,
   logBatchCodec,
   logCursorCodec,
-  logCursorKey,
   logHeadCodec,
 } from '../../catalog/records/bucket-log.ts';
-import { allKept, isKeptKey } from '../../catalog/records/kept.ts';
-import { allParts, partCodec } from '../../catalog/records/part.ts';
 import {
   allVersions,
   bucketOfVersion,
@@ -44,6 +42,7 @@ import {
 } from '../../catalog/records/version.ts';
 import { readRecord, type Stored, scanRecords } from '../../catalog/stored.ts';
 import type { ConfirmCatalog } from '../../catalog/trash.ts';
+import { allParts, partCodec } from '../../catalog/uploads.ts';
 import type { Change, Kv, KvStatus, Put, Revision } from '../../kv/kv.ts';
 import type { BlockStore } from '../../replica/block-store.ts';
 import { type WalkContext, walkContent } from '../content/manifest.ts';

@@ -14,9 +14,15 @@ import { seededRandom } from '../../../base/random.ts';
 import { compareBlocks } from '../../../contracts/storage/block-address.ts';
 import { partitionOf } from '../../../contracts/storage/block-name.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
-import { AbandonedCursors, openCursor, trimChanges } from '../../catalog/cursors.ts';
-import { allCursors, cursorCodec, cursorKey } from '../../catalog/records/cursor.ts';
-import { allKept } from '../../catalog/records/kept.ts';
+import { allKept } from '../../catalog/kept.ts';
+import {
+  AbandonedCursors,
+  allCursors,
+  cursorCodec,
+  cursorKey,
+  openCursor,
+  trimChanges,
+} from '../../catalog/positions.ts';
 import { allTrash } from '../../catalog/records/trash.ts';
 import { allVersions } from '../../catalog/records/version.ts';
 import { enqueueRepairs, scanRepairQueue } from '../../catalog/repair-queue.ts';

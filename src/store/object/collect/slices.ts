@@ -6,7 +6,7 @@
 import { assert } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { type BlockName, partitionCount, partitionOf } from '../../../contracts/storage/block-name.ts';
-import { keyOf, rangeOf, uint16Key } from '../../catalog/codec/keys.ts';
+import { keyOf, rangeOf, uint16Key } from '../../catalog/codec.ts';
 import { slicesCodec, slicesKey } from '../../catalog/records/slices.ts';
 import { asRead, type KeyRange, readRecord } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';

@@ -15,8 +15,7 @@ import {
   type ObjectChecksum,
   startChecksum,
 } from '../../../contracts/s3/checksum.ts';
-import type { PartRecord } from '../../catalog/records/part.ts';
-import type { UploadRecord } from '../../catalog/records/upload.ts';
+import type { PartRecord, UploadRecord } from '../../catalog/uploads.ts';
 import type { ObjectContext } from '../context.ts';
 import { type Readable, readInSteps } from '../encryption/read-plain.ts';
 import type { UploadChecksum } from '../store.ts';

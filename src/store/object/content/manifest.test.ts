@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../base/bytes.ts';
 import { afterTurn } from '../../../base/clock.ts';
 import { type BlockName, nameBlock } from '../../../contracts/storage/block-name.ts';
-import type { BlockRef } from '../../catalog/codec/fields.ts';
+import type { BlockRef } from '../../catalog/codec.ts';
 import {
   decodeNode,
   encodeNode,

@@ -23,7 +23,7 @@ import { asBuffer } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { type BlockName, blockNameBytes } from '../../../contracts/storage/block-name.ts';
-import type { BlockRef } from '../../catalog/codec/fields.ts';
+import type { BlockRef } from '../../catalog/codec.ts';
 import type { Content } from '../../catalog/records/version.ts';
 import type { BlockLocation, BlockStore } from '../../replica/block-store.ts';
 

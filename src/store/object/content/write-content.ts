@@ -9,7 +9,7 @@ import type { WaitReason } from '../../../base/async/transfer-permits.ts';
 import { encryptedBytes } from '../../../base/encryption/chunks.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { ClassId } from '../../../contracts/storage/block-address.ts';
-import type { BlockRef } from '../../catalog/codec/fields.ts';
+import type { BlockRef } from '../../catalog/codec.ts';
 import type { SizeLimit } from '../../catalog/quotas.ts';
 import type { Content } from '../../catalog/records/version.ts';
 import type { BlockToWrite } from '../../replica/block-store.ts';

@@ -10,7 +10,7 @@ import { FaultSchedule } from '../../../base/fault-schedule.ts';
 import { seededRandom } from '../../../base/random.ts';
 import type { ProcessId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { lockCatalog } from '../../catalog/catalog-lock.ts';
-import type { BlockRef } from '../../catalog/codec/fields.ts';
+import type { BlockRef } from '../../catalog/codec.ts';
 import { allTrash, trashCodec } from '../../catalog/records/trash.ts';
 import { scanRepairQueue } from '../../catalog/repair-queue.ts';
 import { collectRecords } from '../../catalog/stored.ts';

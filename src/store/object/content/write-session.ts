@@ -18,7 +18,7 @@ import { TeamSemaphore } from '../../../base/teams/team-semaphore.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { type BlockName, partitionOf } from '../../../contracts/storage/block-name.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
-import type { BlockRef } from '../../catalog/codec/fields.ts';
+import type { BlockRef } from '../../catalog/codec.ts';
 import type { Content } from '../../catalog/records/version.ts';
 import { enqueueRepairs, type RepairEntry } from '../../catalog/repair-queue.ts';
 import { protectBlock } from '../../catalog/trash.ts';

@@ -8,12 +8,11 @@ import type { Clock } from '../../../base/clock.ts';
 import { becauseOf } from '../../../base/error-subcodes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
-import { idKey, keyPrefixes, type RecordKind, rangeOf } from '../../catalog/codec/keys.ts';
+import { idKey, keyPrefixes, type RecordKind, rangeOf } from '../../catalog/codec.ts';
+import { keptIn } from '../../catalog/kept.ts';
 import { bucketCodec, tracksUsage } from '../../catalog/records/bucket.ts';
-import { allFinishedUploads, finishedUploadCodec } from '../../catalog/records/finished-upload.ts';
-import { keptIn } from '../../catalog/records/kept.ts';
-import { allParts, partCodec } from '../../catalog/records/part.ts';
 import { type KeyRange, scanPages } from '../../catalog/stored.ts';
+import { allFinishedUploads, allParts, finishedUploadCodec, partCodec } from '../../catalog/uploads.ts';
 import { type Commit, type Kv, type Put, withCommit } from '../../kv/kv.ts';
 
 /** Between two counts, a bucket may write this fraction of the remaining space through one node. */

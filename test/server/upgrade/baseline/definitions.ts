@@ -2,9 +2,8 @@
 import { globSync, readFileSync } from 'node:fs';
 import { registerHooks } from 'node:module';
 import { checksumKinds, checksumTypes } from '../../../../src/contracts/s3/checksum.ts';
-import type { FieldCodec } from '../../../../src/store/catalog/codec/fields.ts';
-import * as fields from '../../../../src/store/catalog/codec/fields.ts';
-import * as records from '../../../../src/store/catalog/codec/record.ts';
+import type { FieldCodec } from '../../../../src/store/catalog/codec.ts';
+import * as codecs from '../../../../src/store/catalog/codec.ts';
 import { root } from '../../../../tools/process.ts';
 
 type Field = {
@@ -13,7 +12,7 @@ type Field = {
   readonly optional: boolean;
   readonly codec: FieldCodec<unknown>;
 };
-export type Definition = records.RecordCodec<Record<string, unknown>> & {
+export type Definition = codecs.RecordCodec<Record<string, unknown>> & {
   readonly name: string;
   readonly fields: readonly Field[];
 };
@@ -34,13 +33,13 @@ function noted<Codec extends object>(codec: Codec, parts: CodecShape | undefined
 
 /** @public The module that `loadDefinitions` generates imports this. */
 export const observed = {
-  enumField: (words: readonly string[]) => noted(fields.enumField(words), { words }),
-  listField: (item: FieldCodec<unknown>) => noted(fields.listField(item), { item }),
-  cachedField: (field: FieldCodec<unknown>, size: number) => noted(fields.cachedField(field, size), partsOf.get(field)),
-  recordField: (codec: Definition) => noted(fields.recordField(codec), partsOf.get(codec)),
-  decodeOnce: (codec: Definition) => noted(records.decodeOnce(codec), partsOf.get(codec)),
+  enumField: (words: readonly string[]) => noted(codecs.enumField(words), { words }),
+  listField: (item: FieldCodec<unknown>) => noted(codecs.listField(item), { item }),
+  cachedField: (field: FieldCodec<unknown>, size: number) => noted(codecs.cachedField(field, size), partsOf.get(field)),
+  recordField: (codec: Definition) => noted(codecs.recordField(codec), partsOf.get(codec)),
+  decodeOnce: (codec: Definition) => noted(codecs.decodeOnce(codec), partsOf.get(codec)),
   defineRecord: (name: string, version: number, table: Record<string, Omit<Field, 'key'>>) => {
-    const codec = records.defineRecord(name, version, table);
+    const codec = codecs.defineRecord(name, version, table);
     const record = { ...codec, name, fields: Object.entries(table).map(([key, field]) => ({ key, ...field })) };
     definitions.push(record);
     return noted(codec, { record });
@@ -49,12 +48,12 @@ export const observed = {
 
 /** The process must not have loaded any record before. */
 export async function loadDefinitions(): Promise<Definition[]> {
-  noted(fields.checksumKindField, { words: checksumKinds });
-  noted(fields.checksumTypeField, { words: checksumTypes });
+  noted(codecs.checksumKindField, { words: checksumKinds });
+  noted(codecs.checksumTypeField, { words: checksumTypes });
   registerHooks({
     resolve: (specifier, context, next) => {
       const found = next(specifier, context);
-      if (!specifier.startsWith('.') || !/\/catalog\/codec\/(record|fields)\.ts$/.test(found.url)) return found;
+      if (!specifier.startsWith('.') || !/\/catalog\/codec\.ts$/.test(found.url)) return found;
       const source = `export * from "${found.url}";
         import { observed } from "${import.meta.url}";
         export const { ${Object.keys(observed).join()} } = observed;`;
@@ -63,7 +62,7 @@ export async function loadDefinitions(): Promise<Definition[]> {
   });
   for (const path of globSync(`${root}src/**/*.ts`).sort()) {
     if (/\.(test|conformance)\.ts$/.test(path)) continue;
-    if (/from '.*\/record\.ts'/.test(readFileSync(path, 'utf8'))) await import(path);
+    if (/from '.*\/codec\.ts'/.test(readFileSync(path, 'utf8'))) await import(path);
   }
   return definitions;
 }

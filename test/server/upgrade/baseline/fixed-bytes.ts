@@ -18,8 +18,10 @@ import {
   siteListenerKey,
 } from '../../../../src/features/sites/group/records.ts';
 import { copyKey, retryKey, targetProgressKey } from '../../../../src/features/targets/records.ts';
-import { keyOf, type RecordKind } from '../../../../src/store/catalog/codec/keys.ts';
-import { accessKeyKey } from '../../../../src/store/catalog/records/access-key.ts';
+import { accessKeyKey } from '../../../../src/store/catalog/access-keys.ts';
+import { keyOf, type RecordKind } from '../../../../src/store/catalog/codec.ts';
+import { keptOf, tallyKey } from '../../../../src/store/catalog/kept.ts';
+import { jobPositionKey, logCursorKey } from '../../../../src/store/catalog/positions.ts';
 import { appLockKey, lockLedgerKey } from '../../../../src/store/catalog/records/app-lock.ts';
 import {
   additionKey,
@@ -32,14 +34,13 @@ import {
 import { bucketKey } from '../../../../src/store/catalog/records/bucket.ts';
 import { bucketChangesKey } from '../../../../src/store/catalog/records/bucket-changes.ts';
 import { bucketCountKey } from '../../../../src/store/catalog/records/bucket-count.ts';
-import { logBatchKey, logCursorKey, logHeadKey } from '../../../../src/store/catalog/records/bucket-log.ts';
+import { logBatchKey, logHeadKey } from '../../../../src/store/catalog/records/bucket-log.ts';
 import { contentCountKey } from '../../../../src/store/catalog/records/content-count.ts';
 import { damageKey } from '../../../../src/store/catalog/records/damage.ts';
 import { dataKeyKey } from '../../../../src/store/catalog/records/data-key.ts';
 import { dateKey } from '../../../../src/store/catalog/records/date.ts';
 import { endedTokensKey } from '../../../../src/store/catalog/records/ended-tokens.ts';
 import { eventKey } from '../../../../src/store/catalog/records/event.ts';
-import { finishedUploadKey } from '../../../../src/store/catalog/records/finished-upload.ts';
 import { groupKey } from '../../../../src/store/catalog/records/group.ts';
 import { growthKey } from '../../../../src/store/catalog/records/growth.ts';
 import {
@@ -49,8 +50,6 @@ import {
   withheldKey,
   writerMarkKey,
 } from '../../../../src/store/catalog/records/history-mark.ts';
-import { jobPositionKey } from '../../../../src/store/catalog/records/job-position.ts';
-import { keptOf, tallyKey } from '../../../../src/store/catalog/records/kept.ts';
 import { epochKey, layoutKey } from '../../../../src/store/catalog/records/layout-entry.ts';
 import {
   barrierKey,
@@ -61,21 +60,19 @@ import {
   settingsKey,
 } from '../../../../src/store/catalog/records/lease.ts';
 import { lifecyclePassKey } from '../../../../src/store/catalog/records/lifecycle.ts';
-import { linkKey, linkReportKey } from '../../../../src/store/catalog/records/link.ts';
 import { moveKey } from '../../../../src/store/catalog/records/move.ts';
-import { partKey } from '../../../../src/store/catalog/records/part.ts';
 import { quotaNoteKey } from '../../../../src/store/catalog/records/quota-count.ts';
 import { quotaShareKeys } from '../../../../src/store/catalog/records/quota-share.ts';
-import { repairKey } from '../../../../src/store/catalog/records/repair-entry.ts';
 import { slicesKey } from '../../../../src/store/catalog/records/slices.ts';
 import { stampBoundKey } from '../../../../src/store/catalog/records/stamp-bound.ts';
 import { storeKey } from '../../../../src/store/catalog/records/store-entry.ts';
-import { tombstoneKey } from '../../../../src/store/catalog/records/tombstone.ts';
 import { trashKey } from '../../../../src/store/catalog/records/trash.ts';
-import { uploadKey } from '../../../../src/store/catalog/records/upload.ts';
-import { versionKey } from '../../../../src/store/catalog/records/version.ts';
+import { tombstoneKey, versionKey } from '../../../../src/store/catalog/records/version.ts';
 import { volumeKey } from '../../../../src/store/catalog/records/volume-entry.ts';
 import { volumePositionKey } from '../../../../src/store/catalog/records/volume-position.ts';
+import { repairKey } from '../../../../src/store/catalog/repair-queue.ts';
+import { linkKey, linkReportKey } from '../../../../src/store/catalog/replicated.ts';
+import { finishedUploadKey, partKey, uploadKey } from '../../../../src/store/catalog/uploads.ts';
 import { usedKeysKey } from '../../../../src/store/catalog/used-keys.ts';
 import { encodeCallFields, encodeFrame, errorFrame, frameKinds } from '../../../../src/store/rpc/frames.ts';
 

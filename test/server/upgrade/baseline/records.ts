@@ -8,7 +8,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { hex } from '../../../../src/base/bytes.ts';
 import { ByteWriter } from '../../../../src/base/streams/byte-stream.ts';
 import { checksumKinds, checksumTypes } from '../../../../src/contracts/s3/checksum.ts';
-import type { FieldCodec } from '../../../../src/store/catalog/codec/fields.ts';
+import type { FieldCodec } from '../../../../src/store/catalog/codec.ts';
 import { type Definition, loadDefinitions, partsOf } from './definitions.ts';
 
 /** A line of records.jsonl. Names are not unique, so the tags are part of a record's identity. */

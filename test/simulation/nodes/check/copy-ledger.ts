@@ -16,9 +16,9 @@ import { type BlockName, partitionOf } from '../../../../src/contracts/storage/b
 import { codeOfClass } from '../../../../src/contracts/storage/erasure-code.ts';
 import type { VolumeId } from '../../../../src/contracts/storage/ids.ts';
 import { layoutCodec } from '../../../../src/store/catalog/records/layout-entry.ts';
-import { partCodec } from '../../../../src/store/catalog/records/part.ts';
-import { blockOfRepairKey } from '../../../../src/store/catalog/records/repair-entry.ts';
 import { type Content, versionCodec } from '../../../../src/store/catalog/records/version.ts';
+import { blockOfRepairKey } from '../../../../src/store/catalog/repair-queue.ts';
+import { partCodec } from '../../../../src/store/catalog/uploads.ts';
 import type { Commit } from '../../../../src/store/kv/kv.ts';
 import { type ClassLayout, copysetOf } from '../../../../src/store/layout/layout.ts';
 import { decodeNode } from '../../../../src/store/object/content/manifest.ts';

@@ -1,10 +1,10 @@
 /** What must become true after the faults have ended. Only the nodes' own background jobs work towards it. */
 import { readSiteState } from '../../../../src/store/catalog/nodes.ts';
-import { allParts } from '../../../../src/store/catalog/records/part.ts';
-import { allRepairs } from '../../../../src/store/catalog/records/repair-entry.ts';
 import { allTrash } from '../../../../src/store/catalog/records/trash.ts';
 import { allVolumes, volumeCodec } from '../../../../src/store/catalog/records/volume-entry.ts';
+import { allRepairs } from '../../../../src/store/catalog/repair-queue.ts';
 import { collectRecords } from '../../../../src/store/catalog/stored.ts';
+import { allParts } from '../../../../src/store/catalog/uploads.ts';
 import { readWholeBlock } from '../../../../src/store/volume/read-block.ts';
 import type { SimulatedSite } from '../site/site.ts';
 import { nameOf, nameOfPlace } from './copy-ledger.ts';

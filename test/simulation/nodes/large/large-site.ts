@@ -10,8 +10,8 @@
  *     });
  */
 
-import { allRepairs } from '../../../../src/store/catalog/records/repair-entry.ts';
 import { allVolumes, volumeCodec } from '../../../../src/store/catalog/records/volume-entry.ts';
+import { allRepairs } from '../../../../src/store/catalog/repair-queue.ts';
 import { collectRecords } from '../../../../src/store/catalog/stored.ts';
 import type { Row } from '../meter.ts';
 import type { Machine } from '../site/machine.ts';

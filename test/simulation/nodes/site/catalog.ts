@@ -1,7 +1,7 @@
 /** The database that the nodes of a site share: a store in memory, behind the network. */
 import type { CallOptions } from '../../../../src/base/async/abort.ts';
 import { CopysetError } from '../../../../src/base/errors.ts';
-import { keyPrefixes } from '../../../../src/store/catalog/codec/keys.ts';
+import { keyPrefixes } from '../../../../src/store/catalog/codec.ts';
 import type { Commit, Kv, Put } from '../../../../src/store/kv/kv.ts';
 import { MemoryKv } from '../../../../src/store/kv/memory/memory-kv.ts';
 import type { Count, Meter } from '../meter.ts';

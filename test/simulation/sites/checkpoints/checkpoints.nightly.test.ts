@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { present } from '../../../../src/base/assert.ts';
 import { findBucket } from '../../../../src/store/catalog/buckets.ts';
-import { tallyCodec, tallyKey } from '../../../../src/store/catalog/records/kept.ts';
+import { tallyCodec, tallyKey } from '../../../../src/store/catalog/kept.ts';
 import { readRecord } from '../../../../src/store/catalog/stored.ts';
 import { sized } from '../../../support/size.ts';
 import { bucket } from '../world.ts';

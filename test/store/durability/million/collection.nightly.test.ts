@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { systemClock } from '../../../../src/base/clock.ts';
 import { seededRandom } from '../../../../src/base/random.ts';
-import { trimChanges } from '../../../../src/store/catalog/cursors.ts';
+import { trimChanges } from '../../../../src/store/catalog/positions.ts';
 import { openSqliteKv } from '../../../../src/store/kv/sqlite/sqlite-kv.ts';
 import { bodyOf, readAll } from '../../../support/bodies.ts';
 import { bytesOf } from '../../../support/load/content.ts';

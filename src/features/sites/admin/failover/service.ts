@@ -16,8 +16,7 @@ import {
   type FailoverStep,
   needsForce,
 } from '../../../../contracts/admin/failover-service.ts';
-import { listBuckets } from '../../../../store/catalog/buckets.ts';
-import { withoutPlaceholders } from '../../../../store/catalog/placeholders.ts';
+import { listBuckets, withoutPlaceholders } from '../../../../store/catalog/buckets.ts';
 import { isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';
 import { planFailback, planFailover, type Situation } from './plan.ts';
 import { type FailoverDependencies, perform } from './steps.ts';

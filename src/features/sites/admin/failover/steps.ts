@@ -1,16 +1,14 @@
 /** Previews and carries out one step of a failover or failback. The site that the step names in `to` does that. */
 
 import { unreachable } from '../../../../base/assert.ts';
-import type { CallOptions } from '../../../../base/async/abort.ts';
-import { throwIfAborted } from '../../../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../../../base/async/abort.ts';
 import type { Clock } from '../../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../../base/errors.ts';
 import { sh } from '../../../../base/shell.ts';
 import type { FailoverStep } from '../../../../contracts/admin/failover-service.ts';
 import type { RejoinReport } from '../../../../contracts/admin/replication-status.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
-import { textField } from '../../../../store/catalog/codec/fields.ts';
-import { required } from '../../../../store/catalog/codec/record.ts';
+import { required, textField } from '../../../../store/catalog/codec.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../../store/catalog/records/bucket.ts';
 import { isReplica, isWriter } from '../../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../../store/catalog/stored.ts';

@@ -7,7 +7,7 @@ import { CopysetError } from '../../../../base/errors.ts';
 import { cmd } from '../../../../base/shell.ts';
 import { printSince, type UndoRequest } from '../../../../contracts/admin/undo-service.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
-import { type DeletedTally, findDeleted, readKeptBucket } from '../../../../store/catalog/deleted-buckets.ts';
+import { type DeletedTally, findDeleted, readKeptBucket } from '../../../../store/catalog/kept.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../../store/catalog/records/bucket.ts';
 import { readRecord } from '../../../../store/catalog/stored.ts';
 import type { Kv } from '../../../../store/kv/kv.ts';

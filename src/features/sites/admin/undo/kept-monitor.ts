@@ -5,21 +5,21 @@ import { equalBytes } from '../../../../base/bytes.ts';
 import { dayMs } from '../../../../base/units.ts';
 import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import { findBucket, listBuckets } from '../../../../store/catalog/buckets.ts';
-import { absenceCheck } from '../../../../store/catalog/confirm-reads.ts';
-import { isOfDeletedBucket } from '../../../../store/catalog/deleted-buckets.ts';
-import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import {
   allTallies,
+  isOfDeletedBucket,
   keptBucketKey,
   keptIn,
   recordBytesOf,
   type Tally,
   tallyCodec,
   tallyKey,
-} from '../../../../store/catalog/records/kept.ts';
+} from '../../../../store/catalog/kept.ts';
+import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import { versionCodec, versionsIn } from '../../../../store/catalog/records/version.ts';
 import { readLink } from '../../../../store/catalog/replicated.ts';
 import {
+  absenceCheck,
   collectRecords,
   emptyRange,
   maxAttempts,

@@ -1,9 +1,14 @@
 /** What `status` says about the deleted versions and the deleted buckets that this site keeps. */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import type { DeletedBucket, Kept, KeptVersions } from '../../../../contracts/admin/undo-service.ts';
-import { type DeletedTally, isOfDeletedBucket } from '../../../../store/catalog/deleted-buckets.ts';
+import {
+  allTallies,
+  type DeletedTally,
+  isOfDeletedBucket,
+  type Tally,
+  tallyCodec,
+} from '../../../../store/catalog/kept.ts';
 import { lastingIdOf } from '../../../../store/catalog/records/bucket.ts';
-import { allTallies, type Tally, tallyCodec } from '../../../../store/catalog/records/kept.ts';
 import { collectRecords } from '../../../../store/catalog/stored.ts';
 import { notableLoss } from '../../protocol/losses.ts';
 import type { SiteParts } from '../../protocol/parts.ts';

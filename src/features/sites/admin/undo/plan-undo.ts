@@ -8,8 +8,8 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import { keepsVersions } from '../../../../store/catalog/find-version.ts';
+import { keptIn, keptOf } from '../../../../store/catalog/kept.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
-import { keptIn, keptOf } from '../../../../store/catalog/records/kept.ts';
 import {
   siteNumberOf,
   type VersionName,

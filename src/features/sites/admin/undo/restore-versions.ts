@@ -12,13 +12,22 @@ import { give } from '../../../../base/memory/block-memory.ts';
 import { MiB } from '../../../../base/units.ts';
 import { hasName } from '../../../../contracts/storage/block-name.ts';
 import { findBucket, reloadBucket } from '../../../../store/catalog/buckets.ts';
-import { enumField, flagField, listField, recordField, textField } from '../../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  enumField,
+  flagField,
+  listField,
+  optional,
+  type RecordOf,
+  recordField,
+  required,
+  textField,
+} from '../../../../store/catalog/codec.ts';
 import { findReplaceable, stillCurrent } from '../../../../store/catalog/find-version.ts';
 import { protectionOf } from '../../../../store/catalog/object-lock.ts';
 import { type BucketRecord, classOf } from '../../../../store/catalog/records/bucket.ts';
-import { tombstoneKey } from '../../../../store/catalog/records/tombstone.ts';
 import {
+  tombstoneKey,
   type VersionRecord,
   versionCodec,
   versionKey,

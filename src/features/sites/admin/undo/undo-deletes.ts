@@ -24,7 +24,7 @@ import type {
 import { heldBackReason, IncompleteFolders } from '../../../../contracts/checkpoints/last-files/incomplete-folders.ts';
 import { isLastFile, rankOf } from '../../../../contracts/checkpoints/last-files/names.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
-import { type DeletedTally, findDeleted } from '../../../../store/catalog/deleted-buckets.ts';
+import { type DeletedTally, findDeleted } from '../../../../store/catalog/kept.ts';
 import { type BucketRecord, bucketKey } from '../../../../store/catalog/records/bucket.ts';
 import { versionCodec } from '../../../../store/catalog/records/version.ts';
 import { isReplica, isReplicated, isWriter, sitesOf, sourcesOf } from '../../../../store/catalog/replicated.ts';

@@ -2,8 +2,7 @@
 
 import { equalBytes } from '../../../../base/bytes.ts';
 import type { DifferenceKind } from '../../../../contracts/admin/verification.ts';
-import { sharedSettings } from '../../../../store/catalog/bucket-travel.ts';
-import { type BucketRecord, bucketCodec } from '../../../../store/catalog/records/bucket.ts';
+import { type BucketRecord, bucketCodec, sharedSettings } from '../../../../store/catalog/records/bucket.ts';
 import { type VersionName, type VersionRecord, versionCodec } from '../../../../store/catalog/records/version.ts';
 import type { VersionCopy } from './messages.ts';
 

@@ -9,17 +9,16 @@ import { isCopysetError } from '../../../../base/errors.ts';
 import { startHash } from '../../../../base/hash/hash.ts';
 import { give } from '../../../../base/memory/block-memory.ts';
 import type { BucketId } from '../../../../contracts/storage/ids.ts';
-import { allRepairs } from '../../../../store/catalog/records/repair-entry.ts';
-import { tombstoneKey } from '../../../../store/catalog/records/tombstone.ts';
 import {
   type Content,
+  tombstoneKey,
   type VersionName,
   type VersionRecord,
   versionCodec,
   versionKey,
   versionsIn,
 } from '../../../../store/catalog/records/version.ts';
-import { findRepair } from '../../../../store/catalog/repair-queue.ts';
+import { allRepairs, findRepair } from '../../../../store/catalog/repair-queue.ts';
 import { readRecord } from '../../../../store/catalog/stored.ts';
 import type { Entry, Kv } from '../../../../store/kv/kv.ts';
 import { withRetriedReads } from '../../../../store/kv/retried-reads.ts';

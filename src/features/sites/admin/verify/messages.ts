@@ -3,14 +3,17 @@
 import { differenceKinds } from '../../../../contracts/admin/verification.ts';
 import {
   bytesField,
+  defineRecord,
   enumField,
   flagField,
   listField,
+  optional,
+  type RecordOf,
   recordField,
+  required,
   textField,
   uintField,
-} from '../../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
+} from '../../../../store/catalog/codec.ts';
 import { versionCodec, versionNameCodec } from '../../../../store/catalog/records/version.ts';
 import { bucketFields, question } from '../../protocol/messages.ts';
 

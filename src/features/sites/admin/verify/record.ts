@@ -3,9 +3,20 @@
  * features/sites/admin/verify/results.ts.
  */
 import type { BucketId } from '../../../../contracts/storage/ids.ts';
-import { bytesField, recordField, textField, uintField } from '../../../../store/catalog/codec/fields.ts';
-import { idKey, keyOf, rangeOf, textKey } from '../../../../store/catalog/codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
+import {
+  bytesField,
+  defineRecord,
+  idKey,
+  keyOf,
+  optional,
+  type RecordOf,
+  rangeOf,
+  recordField,
+  required,
+  textField,
+  textKey,
+  uintField,
+} from '../../../../store/catalog/codec.ts';
 
 const positionFields = {
   /** The catalog key of the last version that was compared. */

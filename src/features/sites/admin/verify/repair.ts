@@ -8,13 +8,12 @@
  * - A lost block is fetched from the other site, and verified by its name.
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
-import { sharedSettings } from '../../../../store/catalog/bucket-travel.ts';
 import { removesOnlyAtHome, weakens } from '../../../../store/catalog/object-lock.ts';
 import { planRewrite } from '../../../../store/catalog/plan-versions.ts';
-import { bucketCodec } from '../../../../store/catalog/records/bucket.ts';
-import { tombstoneKey } from '../../../../store/catalog/records/tombstone.ts';
+import { bucketCodec, sharedSettings } from '../../../../store/catalog/records/bucket.ts';
 import {
   isSameRecord,
+  tombstoneKey,
   type VersionName,
   type VersionRecord,
   versionCodec,

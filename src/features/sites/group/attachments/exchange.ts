@@ -15,14 +15,17 @@ import { sha256 } from '../../../../base/hash/hash.ts';
 import { SecretBox } from '../../../../store/access/credentials.ts';
 import {
   bytesField,
+  defineRecord,
   flagField,
   idField,
   listField,
+  optional,
+  type RecordOf,
   recordField,
+  required,
   textField,
   uintField,
-} from '../../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
+} from '../../../../store/catalog/codec.ts';
 import { type AttachmentRecord, attachmentCodec } from '../../../../store/catalog/records/attachment.ts';
 import { selfOf } from '../../../../store/catalog/records/group.ts';
 import { answering, ask, type Peer, type PeerMethod, type Peers } from '../../peers.ts';

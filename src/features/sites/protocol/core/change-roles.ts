@@ -2,8 +2,7 @@
 
 import { CopysetError } from '../../../../base/errors.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
-import type { BucketSites, SiteRoles } from '../../../../store/catalog/records/bucket-sites.ts';
-import type { LogPosition } from '../../../../store/catalog/records/log-position.ts';
+import type { BucketSites, LogPosition, SiteRoles } from '../../../../store/catalog/records/bucket-sites.ts';
 import { isReplica, sitesOf } from '../../../../store/catalog/replicated.ts';
 import type { GroupView, Peer } from '../../peers.ts';
 import { needsArbiter, type RoleChange } from '../../replication.ts';

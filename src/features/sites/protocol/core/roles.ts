@@ -9,8 +9,7 @@
  */
 import { equalBytes } from '../../../../base/bytes.ts';
 import { type BucketSites, rolesCodec, type SiteRoles } from '../../../../store/catalog/records/bucket-sites.ts';
-import type { LinkRecord } from '../../../../store/catalog/records/link.ts';
-import { isWriter } from '../../../../store/catalog/replicated.ts';
+import { isWriter, type LinkRecord } from '../../../../store/catalog/replicated.ts';
 
 type Rank = Pick<SiteRoles, 'epoch' | 'epochSite' | 'changeCount'>;
 

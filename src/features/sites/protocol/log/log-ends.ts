@@ -2,10 +2,10 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import type { Clock } from '../../../../base/clock.ts';
 import type { BucketId } from '../../../../contracts/storage/ids.ts';
+import { logCursorKey } from '../../../../store/catalog/positions.ts';
 import {
   type LogCursor,
   logCursorCodec,
-  logCursorKey,
   logHeadCodec,
   logHeadKey,
 } from '../../../../store/catalog/records/bucket-log.ts';

@@ -1,7 +1,6 @@
 /** The job that trims the logs of all buckets, keeps them within their common limit, and deletes leftover records. */
 import type { CallOptions } from '../../../../base/async/abort.ts';
-import type { LinkReport } from '../../../../store/catalog/records/link.ts';
-import { isReplicated, readLinkReports } from '../../../../store/catalog/replicated.ts';
+import { isReplicated, type LinkReport, readLinkReports } from '../../../../store/catalog/replicated.ts';
 import { type Stored, unchanged } from '../../../../store/catalog/stored.ts';
 import { largestBeyond } from '../core/largest.ts';
 import { deleteLeftovers, hasLog } from '../housekeeping.ts';

@@ -2,13 +2,9 @@ import { expect, test } from 'vitest';
 import { silentLog } from '../../../../base/observe/log.ts';
 import { seededRandom } from '../../../../base/random.ts';
 import type { BucketId } from '../../../../contracts/storage/ids.ts';
-import {
-  logBatchKey,
-  logCursorCodec,
-  logCursorKey,
-  logHeadCodec,
-} from '../../../../store/catalog/records/bucket-log.ts';
-import { tombstonePut } from '../../../../store/catalog/records/tombstone.ts';
+import { logCursorKey } from '../../../../store/catalog/positions.ts';
+import { logBatchKey, logCursorCodec, logHeadCodec } from '../../../../store/catalog/records/bucket-log.ts';
+import { tombstonePut } from '../../../../store/catalog/records/version.ts';
 import { readRecord } from '../../../../store/catalog/stored.ts';
 import { type Kv, withCommit } from '../../../../store/kv/kv.ts';
 import { MemoryKv } from '../../../../store/kv/memory/memory-kv.ts';

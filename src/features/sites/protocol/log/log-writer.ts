@@ -22,17 +22,17 @@ import type { Log } from '../../../../base/observe/log.ts';
 import type { Random } from '../../../../base/random.ts';
 import { KiB } from '../../../../base/units.ts';
 import { type BucketId, newId } from '../../../../contracts/storage/ids.ts';
+import { logCursorKey } from '../../../../store/catalog/positions.ts';
 import {
   type LogCursor,
   type LogHead,
   logBatchCodec,
   logBatchKey,
   logCursorCodec,
-  logCursorKey,
   logHeadCodec,
   logHeadKey,
 } from '../../../../store/catalog/records/bucket-log.ts';
-import type { LogPosition } from '../../../../store/catalog/records/log-position.ts';
+import type { LogPosition } from '../../../../store/catalog/records/bucket-sites.ts';
 import { absent, asRead, maxAttempts, readRecord, type Stored, unchanged } from '../../../../store/catalog/stored.ts';
 import type { Commit, Kv, Put, Revision } from '../../../../store/kv/kv.ts';
 import { assertCursorAdvances, encodeHead } from './invariants.ts';

@@ -1,15 +1,12 @@
 /** Selects the operations of a commit that belong in the logs of buckets, and turns them into changes. */
 import { compareBytes, hex } from '../../../../base/bytes.ts';
 import { type BucketId, idBytes, type UploadId } from '../../../../contracts/storage/ids.ts';
-import { keyPrefixes, type RecordKind } from '../../../../store/catalog/codec/keys.ts';
+import { keyPrefixes, type RecordKind } from '../../../../store/catalog/codec.ts';
 import { appLockCodec } from '../../../../store/catalog/records/app-lock.ts';
 import { bucketCodec } from '../../../../store/catalog/records/bucket.ts';
 import type { BucketChange } from '../../../../store/catalog/records/bucket-log.ts';
-import { finishedUploadCodec } from '../../../../store/catalog/records/finished-upload.ts';
-import { partCodec } from '../../../../store/catalog/records/part.ts';
-import { tombstoneCodec } from '../../../../store/catalog/records/tombstone.ts';
-import { uploadCodec, uploadKey } from '../../../../store/catalog/records/upload.ts';
-import { versionCodec, versionKey } from '../../../../store/catalog/records/version.ts';
+import { tombstoneCodec, versionCodec, versionKey } from '../../../../store/catalog/records/version.ts';
+import { finishedUploadCodec, partCodec, uploadCodec, uploadKey } from '../../../../store/catalog/uploads.ts';
 import type { Change, Put, Revision } from '../../../../store/kv/kv.ts';
 
 /** A record that a commit wrote or deleted, and that belongs in the log of `bucket` if the bucket has one. */

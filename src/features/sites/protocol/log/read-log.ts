@@ -13,7 +13,7 @@ import {
   logHeadCodec,
   logHeadKey,
 } from '../../../../store/catalog/records/bucket-log.ts';
-import type { LogPosition } from '../../../../store/catalog/records/log-position.ts';
+import type { LogPosition } from '../../../../store/catalog/records/bucket-sites.ts';
 import { readRecord, type Stored, scanRecords } from '../../../../store/catalog/stored.ts';
 import type { Kv } from '../../../../store/kv/kv.ts';
 

@@ -9,11 +9,15 @@ import { present } from '../../../../base/assert.ts';
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import type { Log } from '../../../../base/observe/log.ts';
 import { dayMs } from '../../../../base/units.ts';
-import { idKey, rangeOf } from '../../../../store/catalog/codec/keys.ts';
+import { idKey, rangeOf } from '../../../../store/catalog/codec.ts';
 import { type LogHead, logBatchKey, logHeadCodec } from '../../../../store/catalog/records/bucket-log.ts';
-import { type LinkReport, linkReportKey } from '../../../../store/catalog/records/link.ts';
-import type { LogPosition } from '../../../../store/catalog/records/log-position.ts';
-import { type ReplicatedBucket, readersOf } from '../../../../store/catalog/replicated.ts';
+import type { LogPosition } from '../../../../store/catalog/records/bucket-sites.ts';
+import {
+  type LinkReport,
+  linkReportKey,
+  type ReplicatedBucket,
+  readersOf,
+} from '../../../../store/catalog/replicated.ts';
 import { asRead, deleteRange, readRecord, type Stored, unchanged } from '../../../../store/catalog/stored.ts';
 import type { Expectation, Kv } from '../../../../store/kv/kv.ts';
 import { isAwaitedStandby } from '../core/roles.ts';

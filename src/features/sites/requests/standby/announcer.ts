@@ -5,9 +5,9 @@
 import { InFlight } from '../../../../base/async/promises.ts';
 import { throwIfBug } from '../../../../base/errors.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
-import { partCodec, partKey } from '../../../../store/catalog/records/part.ts';
 import { isReplicated, readersOf } from '../../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../../store/catalog/stored.ts';
+import { partCodec, partKey } from '../../../../store/catalog/uploads.ts';
 import type { PartInfo, UploadPath } from '../../../../store/object/store.ts';
 import { type AnnouncedPart, announceParts, dataOf } from '../../protocol/data-messages.ts';
 import type { SiteParts } from '../../protocol/parts.ts';

@@ -7,21 +7,20 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
 import { checkBucketName } from '../../../../contracts/s3/names.ts';
 import { newId } from '../../../../contracts/storage/ids.ts';
-import { planRemovedBucket } from '../../../../store/catalog/bucket-count.ts';
-import { addBucket } from '../../../../store/catalog/buckets.ts';
-import { readKeptBucket } from '../../../../store/catalog/deleted-buckets.ts';
-import { findPlaceholder, removePlaceholder } from '../../../../store/catalog/placeholders.ts';
+import { addBucket, findPlaceholder, planRemovedBucket, removePlaceholder } from '../../../../store/catalog/buckets.ts';
+import { readKeptBucket } from '../../../../store/catalog/kept.ts';
 import { type BucketRecord, bucketKey } from '../../../../store/catalog/records/bucket.ts';
-import type { BucketSites } from '../../../../store/catalog/records/bucket-sites.ts';
+import type { BucketSites, LogPosition } from '../../../../store/catalog/records/bucket-sites.ts';
 import {
+  isUnsettled,
   linkCodec,
   linkKey,
   linkReportCodec,
   linkReportKey,
   noReport,
-} from '../../../../store/catalog/records/link.ts';
-import type { LogPosition } from '../../../../store/catalog/records/log-position.ts';
-import { isUnsettled, type ReplicatedBucket, unsettled } from '../../../../store/catalog/replicated.ts';
+  type ReplicatedBucket,
+  unsettled,
+} from '../../../../store/catalog/replicated.ts';
 import { absent, transact, unchanged } from '../../../../store/catalog/stored.ts';
 import { answering, ask, type PeerMethod } from '../../peers.ts';
 import { onlyRoles } from '../../protocol/core/roles.ts';

@@ -3,7 +3,7 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { isCopysetError } from '../../../../base/errors.ts';
 import { KiB } from '../../../../base/units.ts';
 import { type Deleting, removeBucket } from '../../../../store/catalog/buckets.ts';
-import { readKeptBucket } from '../../../../store/catalog/deleted-buckets.ts';
+import { readKeptBucket } from '../../../../store/catalog/kept.ts';
 import { planVersions, removing } from '../../../../store/catalog/plan-versions.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import { versionCodec, versionsIn } from '../../../../store/catalog/records/version.ts';

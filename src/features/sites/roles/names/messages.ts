@@ -1,17 +1,19 @@
 /** The calls that the sites of a protected pair make about the names of buckets. */
 import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import {
+  defineRecord,
   enumField,
   flagField,
   idField,
   listField,
+  optional,
   recordField,
+  required,
   textField,
   uintField,
-} from '../../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, required } from '../../../../store/catalog/codec/record.ts';
+} from '../../../../store/catalog/codec.ts';
 import { bucketCodec } from '../../../../store/catalog/records/bucket.ts';
-import { logPositionField } from '../../../../store/catalog/records/log-position.ts';
+import { logPositionField } from '../../../../store/catalog/records/bucket-sites.ts';
 import { question } from '../../protocol/messages.ts';
 import { deletionNoteCodec, reservationCodec } from './records.ts';
 

@@ -1,8 +1,18 @@
 /** What a site of a protected pair records about the names of buckets. features/sites/roles/names uses the records. */
 import type { BucketId } from '../../../../contracts/storage/ids.ts';
-import { idField, textField, uintField } from '../../../../store/catalog/codec/fields.ts';
-import { idKey, keyOf, rangeOf, textKey } from '../../../../store/catalog/codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  idField,
+  idKey,
+  keyOf,
+  optional,
+  type RecordOf,
+  rangeOf,
+  required,
+  textField,
+  textKey,
+  uintField,
+} from '../../../../store/catalog/codec.ts';
 import { rolesField } from '../../../../store/catalog/records/bucket-sites.ts';
 
 const nameFields = { name: required(1, textField), id: required(2, idField<BucketId>()) };

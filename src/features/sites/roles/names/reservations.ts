@@ -4,7 +4,7 @@
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError } from '../../../../base/errors.ts';
-import { withoutPlaceholders } from '../../../../store/catalog/placeholders.ts';
+import { withoutPlaceholders } from '../../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../../store/catalog/records/bucket-sites.ts';
 import { isHome, isReplica, isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';

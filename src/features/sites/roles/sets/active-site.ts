@@ -1,8 +1,7 @@
 /** Moves the active site of a protected pair by command. */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../../../../base/errors.ts';
-import { flagField } from '../../../../store/catalog/codec/fields.ts';
-import { required } from '../../../../store/catalog/codec/record.ts';
+import { flagField, required } from '../../../../store/catalog/codec.ts';
 import type { SetsRecord } from '../../group/failover-sets.ts';
 import { answering, ask, type PeerMethod } from '../../peers.ts';
 import { activeOf } from '../../protocol/core/sets.ts';

@@ -7,8 +7,15 @@ import { equalBytes, utf8 } from '../../../../base/bytes.ts';
 import { type Clock, deadline } from '../../../../base/clock.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import { newId } from '../../../../contracts/storage/ids.ts';
-import { enumField, idField, uintField } from '../../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
+import {
+  defineRecord,
+  enumField,
+  idField,
+  optional,
+  type RecordOf,
+  required,
+  uintField,
+} from '../../../../store/catalog/codec.ts';
 import type { SetsRecord } from '../../group/failover-sets.ts';
 import type { SetName } from '../../protocol/core/sets.ts';
 import type { SiteParts } from '../../protocol/parts.ts';

@@ -2,8 +2,7 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { deadline } from '../../../../base/clock.ts';
 import { throwIfBug } from '../../../../base/errors.ts';
-import { flagField, recordField, uintField } from '../../../../store/catalog/codec/fields.ts';
-import { optional, required } from '../../../../store/catalog/codec/record.ts';
+import { flagField, optional, recordField, required, uintField } from '../../../../store/catalog/codec.ts';
 import { classOf } from '../../../../store/catalog/records/bucket.ts';
 import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import { type SetsRecord, setsCodec, type Term, termFields } from '../../group/failover-sets.ts';

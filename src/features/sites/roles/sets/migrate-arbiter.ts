@@ -5,9 +5,16 @@
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
-import { flagField, idField, textField, uintField } from '../../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, required } from '../../../../store/catalog/codec/record.ts';
-import { logPositionField } from '../../../../store/catalog/records/log-position.ts';
+import {
+  defineRecord,
+  flagField,
+  idField,
+  optional,
+  required,
+  textField,
+  uintField,
+} from '../../../../store/catalog/codec.ts';
+import { logPositionField } from '../../../../store/catalog/records/bucket-sites.ts';
 import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import { readValue } from './arbiter.ts';
 import { membersOf, ownSet, type Sides } from './records.ts';

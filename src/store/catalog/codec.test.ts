@@ -1,21 +1,24 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { ByteWriter } from '../../../base/streams/byte-stream.ts';
-import type { BlockName } from '../../../contracts/storage/block-name.ts';
+import { ByteWriter } from '../../base/streams/byte-stream.ts';
+import type { BlockName } from '../../contracts/storage/block-name.ts';
 import {
   blockRefField,
   bytesField,
   cachedField,
+  decodeOnce,
+  defineRecord,
   enumField,
   flagField,
   floatField,
   idField,
   listField,
+  optional,
+  required,
   textField,
   textMapField,
   uintField,
-} from './fields.ts';
-import { decodeOnce, defineRecord, optional, required } from './record.ts';
+} from './codec.ts';
 
 const fields = {
   id: required(1, idField()),

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { utf8 } from '../../base/bytes.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
-import { openCursor, removeCursor, trimChanges } from './cursors.ts';
+import { openCursor, removeCursor, trimChanges } from './positions.ts';
 
 test('the change log is trimmed to what readers still need, and to a minimum length', async () => {
   const kv = new MemoryKv({ random: seededRandom(1) });

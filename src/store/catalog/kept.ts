@@ -1,13 +1,35 @@
 /**
- * A site *keeps* the versions that another site's deletes remove, so that the deletes can be undone
- * (features/sites/admin/undo). The value of a kept version is its version record with `removedAtMs`.
+ * The versions and buckets that a site *keeps* after another site has deleted them, so that the deletes can be undone
+ * (features/sites/admin/undo).
+ *
+ * The value of a kept version is its version record with `removedAtMs`. A *tally* sums up what is kept of one bucket. A
+ * site that deletes its copy of a replicated bucket keeps the bucket's record, too. All of these are stored under the
+ * bucket's id. No S3 request can reach them there, and the name is free.
  */
-import type { BucketId } from '../../../contracts/storage/ids.ts';
-import type { Put } from '../../kv/kv.ts';
-import { idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
-import { type VersionRecord, versionCodec, versionKeyParts } from './version.ts';
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { BucketId } from '../../contracts/storage/ids.ts';
+import type { Commit, Kv, Put } from '../kv/kv.ts';
+import {
+  defineRecord,
+  idField,
+  idKey,
+  keyOf,
+  listField,
+  optional,
+  type RecordOf,
+  rangeOf,
+  recordField,
+  required,
+  terminator,
+  textField,
+  textKey,
+  uintField,
+} from './codec.ts';
+import { type BucketRecord, bucketCodec, lastingIdOf } from './records/bucket.ts';
+import { type VersionRecord, versionCodec, versionKeyParts } from './records/version.ts';
+import { isHome } from './replicated.ts';
+import { asRead, collectRecords, readRecord } from './stored.ts';
 
 const versionPart = Uint8Array.of(0);
 const tallyPart = Uint8Array.of(1);
@@ -105,4 +127,46 @@ export const allTallies = rangeOf('undo', tallyPart);
 
 export function recordBytesOf({ key, value }: Put): number {
   return key.byteLength + value.byteLength;
+}
+
+export type DeletedTally = Tally & { readonly deleted: NonNullable<Tally['deleted']> };
+
+export function isOfDeletedBucket(tally: Tally): tally is DeletedTally {
+  return tally.deleted !== undefined;
+}
+
+/** Returns what the commit that deletes the bucket must add. `atMs` is the time of the deletion. */
+export async function planKeptBucket(
+  kv: Kv,
+  bucket: BucketRecord,
+  { atMs, ...options }: CallOptions & { readonly atMs: number },
+): Promise<Required<Pick<Commit, 'expect' | 'put'>>> {
+  const { id, name } = bucket;
+  const key = tallyKey(id);
+  const stored = await readRecord(kv, tallyCodec, key, options);
+  const replica = isHome(bucket) ? bucket.sites.replicas[0] : undefined;
+  const deleted = { name, atMs, lastingId: lastingIdOf(bucket), replica };
+  const put = [
+    { key, value: tallyCodec.encode({ ...(stored?.record ?? emptyTally(id)), deleted }) },
+    { key: keptBucketKey(id), value: bucketCodec.encode({ ...bucket, unseenWrites: undefined }) },
+  ];
+  return { expect: [asRead(key, stored)], put };
+}
+
+/** Returns the tallies of the deleted buckets that had this name, the latest first. */
+export async function findDeleted(kv: Kv, name: string, options: CallOptions): Promise<DeletedTally[]> {
+  const all = (await collectRecords(kv, tallyCodec, allTallies, options)).filter(isOfDeletedBucket);
+  return all.filter(({ deleted }) => deleted.name === name).sort((one, other) => other.deleted.atMs - one.deleted.atMs);
+}
+
+/** Resolves with undefined once this site has given the bucket up. */
+export async function readKeptBucket(kv: Kv, id: BucketId, options: CallOptions): Promise<BucketRecord | undefined> {
+  return (await readRecord(kv, bucketCodec, keptBucketKey(id), options))?.record;
+}
+
+/** If an undo or a restore has brought the bucket back, returns this site's record of the deleted one. */
+export async function findPredecessor(kv: Kv, { name, firstId }: BucketRecord, options: CallOptions) {
+  if (firstId === undefined) return undefined;
+  const tally = (await findDeleted(kv, name, options)).find(({ deleted }) => deleted.lastingId === firstId);
+  return tally && (await readKeptBucket(kv, tally.bucketId, options));
 }

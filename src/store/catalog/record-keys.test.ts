@@ -1,11 +1,10 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { compareBytes, successor, utf8 } from '../../../base/bytes.ts';
-import type { BucketId, UploadId } from '../../../contracts/storage/ids.ts';
-import { partKey, partsOf } from '../records/part.ts';
-import { uploadKey, uploadsIn } from '../records/upload.ts';
-import { versionKey, versionsIn, versionsOf, versionTailBytes } from '../records/version.ts';
-import { keyPrefixes } from './keys.ts';
+import { compareBytes, successor, utf8 } from '../../base/bytes.ts';
+import type { BucketId, UploadId } from '../../contracts/storage/ids.ts';
+import { keyPrefixes } from './codec.ts';
+import { versionKey, versionsIn, versionsOf, versionTailBytes } from './records/version.ts';
+import { partKey, partsOf, uploadKey, uploadsIn } from './uploads.ts';
 
 const buckets = ['00000000000000aa', '00000000000000ab', 'ffffffffffffffff'].map((id) => id as BucketId);
 /** Short texts over few characters, so that one is often a prefix of another; never NUL. */

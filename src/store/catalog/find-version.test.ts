@@ -6,13 +6,18 @@ import { seededRandom } from '../../base/random.ts';
 import type { BucketId } from '../../contracts/storage/ids.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { addBucket, changeBucket, findBucket } from './buckets.ts';
-import { scanForConflicts } from './conflicts.ts';
-import { maxFoundNulls } from './find-version.ts';
+import { maxFoundNulls, scanForConflicts } from './find-version.ts';
 import { listKeys, listVersions } from './listing.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
-import { tombstoneCodec, tombstonesIn } from './records/tombstone.ts';
-import { type VersionRecord, versionCodec, versionKey, versionsIn } from './records/version.ts';
+import {
+  tombstoneCodec,
+  tombstonesIn,
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+  versionsIn,
+} from './records/version.ts';
 import { realIdOf, Stamps } from './stamps.ts';
 import { collectRecords, scanRecords } from './stored.ts';
 import { putVersion, removeVersion } from './versions.ts';
