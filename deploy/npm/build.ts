@@ -82,9 +82,9 @@ async function copyDependencies(packages: LockedPackages, folder: string): Promi
   }
 }
 
-/**
- * The optional dependencies are native code. They are not bundled, so that npm selects them for the user's platform.
- */
+/** These and the optional dependencies are native code. They are not bundled, so npm selects them for the platform. */
+const nativePackages = ['@napi-rs/blake-hash', '@node-rs/crc32'];
+
 function packageManifest(source: Manifest, packages: LockedPackages): object {
   const pinned = (ranges: Fields) =>
     Object.fromEntries(Object.keys(ranges).map((name) => [name, packages[`node_modules/${name}`]?.version]));
@@ -93,7 +93,7 @@ function packageManifest(source: Manifest, packages: LockedPackages): object {
     ...Object.fromEntries(keptFields.map((name) => [name, source[name]])),
     exports: Object.fromEntries(exports),
     dependencies: pinned(source.dependencies),
-    bundleDependencies: Object.keys(source.dependencies),
+    bundleDependencies: Object.keys(source.dependencies).filter((name) => !nativePackages.includes(name)),
     optionalDependencies: pinned(source.optionalDependencies),
   };
 }

@@ -5,7 +5,6 @@ import { type Clock, steadyClock, systemClock } from '../base/clock.ts';
 import { pathsOf, placesOf } from '../base/config/initial-volumes.ts';
 import { comparedSettings } from '../base/config/site-settings.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
-import { blake3Engine } from '../base/hash/hash.ts';
 import { type JobControl, Jobs } from '../base/jobs/jobs.ts';
 import type { JobRunner } from '../base/jobs/runner.ts';
 import type { BlockMemory } from '../base/memory/block-memory.ts';
@@ -266,7 +265,7 @@ async function startInto(
     teamUsage: () => monitoring.teams.lastMinute(),
     admittedNodes: () => options.managed?.file.record.nodes ?? [],
     refreshAdmittedNodes: async (each) => options.managed && refreshSiteFile(options.managed, each),
-    identity: { storeId: store.id, hashEngine: blake3Engine, version, startedAtMs, metrics: monitoring.url, backend },
+    identity: { storeId: store.id, version, startedAtMs, metrics: monitoring.url, backend },
     endpoint: () => endpoint,
     front: () => s3.status(),
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),

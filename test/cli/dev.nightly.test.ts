@@ -131,10 +131,9 @@ describe('with default settings', () => {
     };
   });
 
-  test('uses sendfile and native BLAKE3', async () => {
+  test('uses sendfile', async () => {
     expect(await dev.status()).toMatchObject({
       front: { lacksSendfile: false },
-      hashEngine: 'native',
     });
     expect((await fetch(dev.ready.endpoint)).status).toBe(403);
   });

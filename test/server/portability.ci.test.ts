@@ -1,6 +1,6 @@
 /**
- * Native packages, direct I/O and Linux system calls are optional. Without them everything works, but more slowly, and
- * `status` lists what is missing. A store can be moved between such machines.
+ * The package koffi, direct I/O and Linux system calls are optional. Without them everything works, but more slowly,
+ * and `status` lists what is missing. A store can be moved between such machines.
  */
 import { existsSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -14,8 +14,8 @@ import { S3Client } from '../support/client.ts';
 import { type DevProcess, launchDev, whenReady } from '../support/dev-process.ts';
 import { peakResidentBytes } from './soak/leaks.ts';
 
-const withoutNative = new URL('../support/without-native.mjs', import.meta.url).href;
-const under = ['env', `NODE_OPTIONS=--import=${withoutNative}`];
+const withoutKoffi = new URL('../support/without-koffi.mjs', import.meta.url).href;
+const under = ['env', `NODE_OPTIONS=--import=${withoutKoffi}`];
 /** A file system in memory, if available. */
 const memoryFolder = existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
 
@@ -61,15 +61,15 @@ async function check(dev: DevProcess): Promise<void> {
   expect([status, body.equals(all.subarray(1_000_000, 5_000_000))]).toEqual([206, true]);
 }
 
-test('without native packages, in memory', async () => {
+test('without koffi, in memory', async () => {
   await using dev = await start([], { under });
   await fill(dev);
   await check(dev);
-  const { hashEngine, front } = await dev.status();
-  expect([hashEngine, front.lacksSendfile]).toEqual(['WASM', true]);
+  const { front } = await dev.status();
+  expect(front.lacksSendfile).toBe(true);
 });
 
-test.runIf(process.platform === 'linux')('without them, a data thread does not keep discarded blocks', async () => {
+test.runIf(process.platform === 'linux')('without koffi, a data thread does not keep discarded blocks', async () => {
   const options = ['--threads', '1', '--memory-bytes', '64MiB', '--block-bytes', '32MiB', '--volumes', '1'];
   await using dev = await start([...options, '--replicas', '1'], { under });
   using client = new S3Client(dev.ready);
@@ -84,7 +84,7 @@ test.runIf(process.platform === 'linux')('without them, a data thread does not k
   expect((await peakResidentBytes(dev.ready)) - before).toBeLessThan(500 * MiB);
 });
 
-test('a store can be moved to a machine without them and back', async () => {
+test('a store can be moved to a machine without koffi and back', async () => {
   for (const [turn, launch] of [{}, { under }, {}].entries()) {
     const dev = await start([], launch);
     if (turn === 0) await fill(dev);

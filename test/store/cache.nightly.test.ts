@@ -20,8 +20,8 @@ const missing = whyNoRedis();
 if (missing !== undefined) test.skip(`redis: skipped: ${missing}`);
 
 /** Otherwise, reads would be served from the page cache of the volumes. */
-const withoutNative = new URL('../support/without-native.mjs', import.meta.url).href;
-const under = ['env', `NODE_OPTIONS=--import=${withoutNative}`];
+const withoutKoffi = new URL('../support/without-koffi.mjs', import.meta.url).href;
+const under = ['env', `NODE_OPTIONS=--import=${withoutKoffi}`];
 const objects = Array.from({ length: 8 }, (_, number) => seededRandom(number).bytes(1_500_000));
 const objectBytes = objects.reduce((sum, { byteLength }) => sum + byteLength, 0);
 const patience = { timeout: 60_000, interval: 250 };

@@ -52,7 +52,6 @@ export const status: StoreStatus = {
   startedAtMs: 0,
   copies: 3,
   writeQuorum: 2,
-  hashEngine: 'WASM',
   underReplicatedBlocks: 17,
   openUploads: { parts: 2, bytes: 2 ** 24, isAll: true },
   volumes: [volume('a'), { ...volume('b'), engineCopies: 3, state: 'gone', reason: 'its path leads nowhere' }],

@@ -1,21 +1,9 @@
 import { crc32 as zlibCrc32 } from 'node:zlib';
 import * as fc from 'fast-check';
+import { createBLAKE3, createCRC32 } from 'hash-wasm';
 import { describe, expect, test } from 'vitest';
 import { concatBytes, hex, utf8 } from '../bytes.ts';
-import {
-  type Blake3,
-  BodyHasher,
-  blake3,
-  type Crc,
-  crc32,
-  crc32c,
-  nativeBlake3,
-  nativeCrcs,
-  sha256,
-  startHash,
-  wasmBlake3,
-  wasmCrc32c,
-} from './hash.ts';
+import { BodyHasher, blake3, crc32, crc32c, sha256, startBlake3, startHash } from './hash.ts';
 
 const ascending = Uint8Array.from({ length: 32 }, (_, at) => at);
 
@@ -41,28 +29,22 @@ const crc32Vectors: readonly (readonly [string, Uint8Array, number])[] = [
   ofNothing,
 ];
 
-const wasm = await wasmCrc32c();
-const native = nativeCrcs();
+const castagnoli = await createCRC32(0x82f63b78);
+const otherCrc32c = (bytes: Uint8Array) => Number.parseInt(castagnoli.init().update(bytes).digest('hex'), 16);
 
-describe.each(
-  [
-    { kind: 'CRC32C, chosen', crc: crc32c, slow: wasm, vectors: crc32cVectors },
-    { kind: 'CRC32C, WASM', crc: wasm, slow: wasm, vectors: crc32cVectors },
-    { kind: 'CRC32C, native', crc: native?.crc32c, slow: wasm, vectors: crc32cVectors },
-    { kind: 'CRC-32, chosen', crc: crc32, slow: zlibCrc32, vectors: crc32Vectors },
-    { kind: 'CRC-32, of zlib', crc: zlibCrc32, slow: zlibCrc32, vectors: crc32Vectors },
-    { kind: 'CRC-32, native', crc: native?.crc32, slow: zlibCrc32, vectors: crc32Vectors },
-  ].filter(isAvailable),
-)('$kind', ({ crc, slow, vectors }) => {
+describe.each([
+  { kind: 'CRC32C', crc: crc32c, other: otherCrc32c, vectors: crc32cVectors },
+  { kind: 'CRC-32', crc: crc32, other: zlibCrc32, vectors: crc32Vectors },
+])('$kind', ({ crc, other, vectors }) => {
   test.each(vectors)('of %s', (_name, bytes, expected) => {
     expect(crc(bytes)).toBe(expected);
   });
 
-  test('can be continued, and agrees with the other implementations', async () => {
+  test('can be continued, and agrees with another implementation', async () => {
     await fc.assert(
       fc.property(fc.array(fc.uint8Array()), (pieces) => {
         const inPieces = pieces.reduce((sum, piece) => crc(piece, sum), 0);
-        expect(inPieces).toBe(slow(concatBytes(...pieces)));
+        expect(inPieces).toBe(other(concatBytes(...pieces)));
       }),
     );
   });
@@ -79,11 +61,6 @@ describe.each(
   });
 });
 
-/** The native implementation is missing where no prebuilt binary fits. */
-function isAvailable<T extends { readonly crc: Crc | undefined }>(form: T): form is T & { readonly crc: Crc } {
-  return form.crc !== undefined;
-}
-
 /** From the official test vectors: the input bytes count from 0 to 250 and start again. */
 const blake3Vectors: readonly (readonly [number, string])[] = [
   [0, 'af1349b9f5f9a1a6a0404dea36dcc9499bcb25c9adc112b7cc9a93cae41f3262'],
@@ -92,26 +69,25 @@ const blake3Vectors: readonly (readonly [number, string])[] = [
   [102400, 'bc3e3d41a1146b069abffad3c0d44860cf664390afce4d9661f7902e7943e085'],
 ];
 
-const slowBlake3 = await wasmBlake3();
-const blake3Forms: [string, Blake3][] = [
-  ['chosen', blake3],
-  ['WASM', slowBlake3],
-];
-const fast = nativeBlake3();
-if (fast !== undefined) blake3Forms.push(['native', fast]);
+const otherBlake3 = await createBLAKE3();
 
-describe.each(blake3Forms)('BLAKE3, %s', (_, digest) => {
+describe('BLAKE3', () => {
   test.each(blake3Vectors)('of %d bytes', (bytes, expected) => {
-    expect(hex(digest([Uint8Array.from({ length: bytes }, (_byte, at) => at % 251)]))).toBe(expected);
+    expect(hex(blake3([Uint8Array.from({ length: bytes }, (_byte, at) => at % 251)]))).toBe(expected);
   });
 
-  test('is the same for any division into pieces, and in WASM', async () => {
+  test('is the same for any division into pieces, and in another implementation', async () => {
     await fc.assert(
       fc.property(fc.array(fc.uint8Array()), (pieces) => {
-        expect(hex(digest(pieces))).toBe(hex(slowBlake3([concatBytes(...pieces)])));
-        const interleaved = [digest.start(), digest.start()];
+        expect(hex(blake3(pieces))).toBe(
+          otherBlake3
+            .init()
+            .update(concatBytes(...pieces))
+            .digest('hex'),
+        );
+        const interleaved = [startBlake3(), startBlake3()];
         for (const piece of pieces) for (const hasher of interleaved) hasher.update(piece);
-        for (const hasher of interleaved) expect(hex(hasher.digest())).toBe(hex(digest(pieces)));
+        for (const hasher of interleaved) expect(hex(hasher.digest())).toBe(hex(blake3(pieces)));
       }),
     );
   });

@@ -1,12 +1,9 @@
 /**
- * The hash functions that name and check data. Blocks are named by BLAKE3 (10 GB/s per core natively, 0.8 in WASM).
- * Chunks are checked by CRC-32 (14 GB/s), headers and small records by CRC32C (RFC 3720 B.4). The native packages
- * are optional: without them `node:zlib` computes CRC-32, and WASM code computes BLAKE3 and CRC32C.
+ * The hash functions that name and check data. Blocks are named by BLAKE3 (10 GB/s per core). Chunks are checked by
+ * CRC-32 (14 GB/s), headers and small records by CRC32C (RFC 3720 B.4). These three come from native packages.
  */
 import { createHash, createHmac, type Hash, hash, timingSafeEqual } from 'node:crypto';
 import { createRequire } from 'node:module';
-import { crc32 as zlibCrc32 } from 'node:zlib';
-import { createBLAKE3, createCRC32, type IHasher } from 'hash-wasm';
 import { asBuffer, totalBytes, writeHex } from '../bytes.ts';
 import type { Hasher } from './hasher.ts';
 
@@ -45,55 +42,31 @@ function concatenateShort(pieces: readonly Uint8Array[]): Uint8Array | undefined
   return totalBytes(pieces) <= maxConcatenatedBytes ? Buffer.concat(pieces) : undefined;
 }
 
-/** A BLAKE3 digest of 32 bytes, as `b3sum` prints it. `start` is for content that arrives over time. */
-export type Blake3 = { (pieces: readonly Uint8Array[]): Uint8Array; start(): Hasher };
+/** An import would parse the loaders of these CommonJS packages a second time, to find their exports. */
+const require = createRequire(import.meta.url);
 
-/** Loads the native BLAKE3. Returns undefined if there is no prebuilt binary for this machine. */
-export function nativeBlake3(): Blake3 | undefined {
-  type Native = { update(bytes: Uint8Array): Native; digest(format: 'hex'): string; reset(): void };
-  try {
-    const { Blake3Hasher } = createRequire(import.meta.url)('@napi-rs/blake-hash') as {
-      Blake3Hasher: new () => Native;
-    };
-    const hasher = new Blake3Hasher();
-    const digestOf = (used: Native) => writeHex(used.digest('hex'), new Uint8Array(digestBytes));
-    const atOnce = (pieces: readonly Uint8Array[]) => {
-      hasher.reset();
-      for (const piece of pieces) hasher.update(piece);
-      return digestOf(hasher);
-    };
-    const start = (): Hasher => {
-      const own = new Blake3Hasher();
-      return { update: (bytes) => own.update(bytes), digest: () => digestOf(own) };
-    };
-    return Object.assign(atOnce, { start });
-  } catch {
-    return undefined; // an optional dependency; WASM replaces it
-  }
+type Blake3Hasher = { update(bytes: Uint8Array): void; digest(format: 'hex'): string; reset(): void };
+
+const { Blake3Hasher } = require('@napi-rs/blake-hash') as { Blake3Hasher: new () => Blake3Hasher };
+/** One hasher is enough for all callers of `blake3`, because the calls are synchronous. */
+const sharedBlake3 = new Blake3Hasher();
+
+/** A BLAKE3 digest of 32 bytes, as `b3sum` prints it. */
+export function blake3(pieces: readonly Uint8Array[]): Uint8Array {
+  sharedBlake3.reset();
+  for (const piece of pieces) sharedBlake3.update(piece);
+  return digestOf(sharedBlake3);
 }
 
-export async function wasmBlake3(): Promise<Blake3> {
-  const hasher = await createBLAKE3();
-  const atOnce = (pieces: readonly Uint8Array[]) => {
-    hasher.init();
-    for (const piece of pieces) hasher.update(piece);
-    return hasher.digest('binary');
-  };
-  return Object.assign(atOnce, { start: () => startOnInstance(hasher) });
+/** Like `blake3`, for content that arrives over time. */
+export function startBlake3(): Hasher {
+  const hasher = new Blake3Hasher();
+  return { update: (bytes) => hasher.update(bytes), digest: () => digestOf(hasher) };
 }
 
-/** Starts a hash that keeps only its state. Thousands of uploads could not each have a WebAssembly instance. */
-export function startOnInstance(shared: IHasher): Hasher {
-  let state = shared.init().save();
-  const update = (bytes: Uint8Array) => {
-    state = shared.load(state).update(bytes).save();
-  };
-  return { update, digest: () => shared.load(state).digest('binary') };
+function digestOf(hasher: Blake3Hasher): Uint8Array {
+  return writeHex(hasher.digest('hex'), new Uint8Array(digestBytes));
 }
-
-const blake3Native = nativeBlake3();
-export const blake3: Blake3 = blake3Native ?? (await wasmBlake3());
-export const blake3Engine: 'native' | 'WASM' = blake3Native === undefined ? 'WASM' : 'native';
 
 export function startHash(algorithm: 'sha256' | 'sha512' | 'md5' | 'sha1'): Hash {
   return createHash(algorithm);
@@ -124,40 +97,8 @@ export class BodyHasher {
   }
 }
 
-/** Loads the native CRC functions. Returns undefined if there is no prebuilt binary for this machine. */
-export function nativeCrcs(): { readonly crc32: Crc; readonly crc32c: Crc } | undefined {
-  try {
-    return createRequire(import.meta.url)('@node-rs/crc32') as { crc32: Crc; crc32c: Crc };
-  } catch {
-    return undefined; // an optional dependency; zlib and WASM replace it
-  }
-}
-
-/** CRC32C in WASM, at 2 GB/s. One hasher is enough for all callers because the calls are synchronous. */
-export async function wasmCrc32c(): Promise<Crc> {
-  const hasher = await createCRC32(0x82f63b78);
-  return (bytes, previous = 0) => continueCrc(hasher, bytes, previous);
-}
-
-function continueCrc(hasher: IHasher, bytes: Uint8Array, previous: number): number {
-  hasher.init();
-  if (previous !== 0) hasher.load(withState(hasher.save(), previous));
-  hasher.update(bytes);
-  return Number.parseInt(hasher.digest('hex'), 16);
-}
-
-/** Sets the CRC in a saved state of hash-wasm, which is a 4-byte tag followed by the CRC in little endian. */
-function withState(saved: Uint8Array, previous: number): Uint8Array {
-  const state = saved.slice();
-  new DataView(state.buffer).setUint32(saved.byteLength - 4, previous, true);
-  return state;
-}
-
-const crcsNative = nativeCrcs();
-/** CRC-32 with the Castagnoli polynomial. */
-export const crc32c: Crc = crcsNative?.crc32c ?? (await wasmCrc32c());
-/** CRC-32 with the polynomial of zlib, gzip and IEEE 802.3. The fallback, `node:zlib`, is half as fast (7 GB/s). */
-export const crc32: Crc = crcsNative?.crc32 ?? zlibCrc32;
+/** `crc32` has the polynomial of zlib, gzip and IEEE 802.3, and `crc32c` that of Castagnoli. */
+export const { crc32, crc32c } = require('@node-rs/crc32') as { crc32: Crc; crc32c: Crc };
 
 /** Compares two signatures in a time that does not depend on where they differ. */
 export function equalSignatures(left: Uint8Array, right: Uint8Array): boolean {

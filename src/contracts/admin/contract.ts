@@ -140,8 +140,6 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   /** Defaults for new buckets: number of copies (M) and write quorum (W). */
   readonly copies: number;
   readonly writeQuorum: number;
-  /** The implementation of BLAKE3, which names blocks; WASM is slower. */
-  readonly hashEngine: 'native' | 'WASM';
   /** Blocks known to have fewer than M good copies. */
   readonly underReplicatedBlocks: number;
   /** This is set while the summary of a long repair queue is incomplete or behind. Nothing may fail until then. */

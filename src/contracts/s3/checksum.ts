@@ -8,7 +8,7 @@ import { unreachable } from '../../base/assert.ts';
 import { memoize } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { startCrc64 } from '../../base/hash/crc64.ts';
-import { type Crc, crc32, crc32c, startHash, startOnInstance } from '../../base/hash/hash.ts';
+import { type Crc, crc32, crc32c, startHash } from '../../base/hash/hash.ts';
 import type { Hasher } from '../../base/hash/hasher.ts';
 
 /** Digest size of each kind in bytes. */
@@ -78,6 +78,15 @@ function startCrc32(next: Crc): Hasher {
     crc = next(bytes, crc);
   };
   return { update, digest: () => new Uint8Array([crc >>> 24, crc >>> 16, crc >>> 8, crc]) };
+}
+
+/** Starts a hash that keeps only its state. Thousands of uploads could not each have a WebAssembly instance. */
+function startOnInstance(shared: IHasher): Hasher {
+  let state = shared.init().save();
+  const update = (bytes: Uint8Array) => {
+    state = shared.load(state).update(bytes).save();
+  };
+  return { update, digest: () => shared.load(state).digest('binary') };
 }
 
 const instanceOf = memoize((create: () => Promise<IHasher>) => create());

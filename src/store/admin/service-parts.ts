@@ -87,7 +87,7 @@ export type ServiceParts = {
   readonly repairRate?: number | undefined;
   readonly catalogScrubber: BackgroundJobs['catalogScrubber'];
   readonly scrubJournals: (job: JobControl) => Promise<void>;
-  readonly identity: Pick<StoreStatus, 'storeId' | 'version' | 'startedAtMs' | 'hashEngine' | 'metrics' | 'backend'>;
+  readonly identity: Pick<StoreStatus, 'storeId' | 'version' | 'startedAtMs' | 'metrics' | 'backend'>;
   readonly endpoint: () => string;
   readonly front: () => StoreStatus['front'];
   readonly serving: () => ServingState;

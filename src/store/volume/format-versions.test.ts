@@ -4,11 +4,12 @@
  */
 import { crc32 } from 'node:zlib';
 import * as fc from 'fast-check';
+import { createCRC32 } from 'hash-wasm';
 import { describe, expect, test } from 'vitest';
 import { sha256Name } from '../../../test/support/sha256-names.ts';
 import { concatBytes, equalBytes } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
-import { type Crc, sha256, wasmCrc32c } from '../../base/hash/hash.ts';
+import { type Crc, sha256 } from '../../base/hash/hash.ts';
 import { seededRandom } from '../../base/random.ts';
 import type { BlockAddress } from '../../contracts/storage/block-address.ts';
 import { digestOf, nameBlock } from '../../contracts/storage/block-name.ts';
@@ -25,7 +26,9 @@ import {
   toStoredForm,
 } from './stored-form.ts';
 
-const crc32c = await wasmCrc32c();
+/** The expected bytes come from other implementations than the product's. */
+const castagnoli = await createCRC32(0x82f63b78);
+const crc32c: Crc = (bytes) => Number.parseInt(castagnoli.init().update(bytes).digest('hex'), 16);
 const volumeId = '0123456789abcdef' as VolumeId;
 const payload = seededRandom(5).bytes(2 * chunkBytes + 300);
 const payloadBytes = payload.byteLength;

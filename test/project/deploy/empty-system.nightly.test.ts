@@ -46,6 +46,9 @@ describe.skipIf(missing !== undefined)(`an empty system${missing === undefined ?
     if ('missing' in uv) throw new Error(uv.missing);
     const download = '"$1" -m pip download --quiet --dest wheels "$2" && rm wheels/copyset-*';
     await shell(folder, download, join(uv.path, '../python'), join(dist, files.wheel));
+    // The container has no network, so its npm takes the native packages from this cache.
+    await shell(folder, 'npm install --global --prefix warm --cache npm-cache "$1"', join(dist, files.npm));
+    const registry = (await shell(folder, 'npm config get registry')).trim();
     const npm = join(await realpath((await shell('/', 'command -v npm')).trim()), '../..');
     python = (await shell(root, 'python3 -c "import sys; print(sys.base_prefix)"')).trim();
     const volumes = [
@@ -53,9 +56,15 @@ describe.skipIf(missing !== undefined)(`an empty system${missing === undefined ?
       `${dist}:/dist`,
       `${folder}/wheels:/wheels`,
       `${npm}:/npm:ro`,
+      `${folder}/npm-cache:/root/.npm`,
       `${process.execPath}:/usr/local/bin/node:ro`,
     ];
-    const variables = ['npm_config_offline=true', 'PIP_NO_INDEX=1', 'PIP_FIND_LINKS=/wheels'];
+    const variables = [
+      'npm_config_offline=true',
+      `npm_config_registry=${registry}`,
+      'PIP_NO_INDEX=1',
+      'PIP_FIND_LINKS=/wheels',
+    ];
     const flags = [...volumes.map((each) => `--volume=${each}`), ...variables.map((each) => `--env=${each}`)];
     await daemon.loadDebian('debian:server');
     const own = ['--name=empty', '--network=none', '--workdir=/dist'];
@@ -68,7 +77,7 @@ describe.skipIf(missing !== undefined)(`an empty system${missing === undefined ?
     await rm(folder, { recursive: true });
   });
 
-  test('the npm package serves copies and erasure codes, even without its native dependencies', async () => {
+  test('the npm package serves copies and erasure codes', async () => {
     await inside(documented('npm install --global'));
     expect(await inside('copyset --version')).toBe(version);
     const [, configuration = ''] = /`\/etc\/copyset.yaml`:\n\n```yaml\n(.*?)```/s.exec(installPage) ?? [];

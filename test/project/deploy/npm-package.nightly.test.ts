@@ -129,8 +129,9 @@ test('npm installs the versions of package-lock.json, also those of indirect dep
   // That would also hold if the tested versions were the newest ones. So only native code may come from the registry.
   const fetched = dependencies.filter(({ inBundle }) => !inBundle).map(({ name }) => name);
   expect(fetched.filter((name) => !/koffi|blake-hash|crc32/.test(name))).toEqual([]);
-  const { optionalDependencies } = await readJson<Record<string, object>>(join(installed, 'package.json'));
-  for (const version of Object.values(optionalDependencies ?? {})) expect(version).toMatch(/^[\d.]+$/);
+  const manifest = await readJson<Record<string, object>>(join(installed, 'package.json'));
+  for (const version of Object.values({ ...manifest.dependencies, ...manifest.optionalDependencies }))
+    expect(version).toMatch(/^[\d.]+$/);
 });
 
 test('the package has no code that only tests use', async () => {

@@ -13,7 +13,7 @@ import { type ServedNode, ServedSite } from './served-site.ts';
 
 const missing = whyNoEtcd() ?? whyNoRedis();
 /** Otherwise, reads would be served from the page cache of the volumes. */
-const under = ['env', `NODE_OPTIONS=--import=${new URL('../../support/without-native.mjs', import.meta.url).href}`];
+const under = ['env', `NODE_OPTIONS=--import=${new URL('../../support/without-koffi.mjs', import.meta.url).href}`];
 
 async function tierHits(nodes: readonly ServedNode[]): Promise<number> {
   const statuses = await Promise.all(nodes.map((node) => node.status()));

@@ -110,7 +110,6 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     describeCatalogCopies(store),
     describeEncryption(store),
     describeObjectLock(store),
-    store.hashEngine === 'native' ? '' : 'Hashing is slow: the native package for BLAKE3 is missing, so WASM is used\n',
     store.group === undefined ? '' : `${describeSites(store.group)}\n`,
     describeEdges(store.edges),
     describePins(store.edges),

@@ -2,10 +2,8 @@
  * `copyset doctor` checks the environment that the store depends on. It works whether the server is running or stopped.
  * It changes nothing, except that it writes and deletes a small file on each disk.
  */
-
 import { managedCatalog } from '../../../base/config/value.ts';
 import { toCopysetError } from '../../../base/errors.ts';
-import { blake3Engine } from '../../../base/hash/hash.ts';
 import { libc } from '../../../base/os/libc.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
@@ -68,13 +66,10 @@ function checkClock(): readonly Diagnosis[] {
   return [{ check: 'clock', state: 'warning', message, fix: 'Run chrony or systemd-timesyncd.' }];
 }
 
-/** Copyset works without its optional npm packages, but it is slower. */
+/** Copyset works without the optional package koffi, but it is slower. Only Linux uses that package. */
 function checkModules(): readonly Diagnosis[] {
-  const missing = [
-    ...(blake3Engine === 'native' ? [] : ['hashing']),
-    ...(libc !== undefined || process.platform !== 'linux' ? [] : ['downloads']),
-  ];
-  if (missing.length === 0) return [{ check: 'modules', state: 'ok', message: 'All native modules are installed.' }];
-  const message = `Native modules are missing, which makes ${missing.join(' and ')} slower.`;
+  if (libc !== undefined || process.platform !== 'linux')
+    return [{ check: 'modules', state: 'ok', message: 'All native modules are installed.' }];
+  const message = 'The native module koffi is missing, which makes downloads slower.';
   return [{ check: 'modules', state: 'warning', message, fix: 'Install Copyset with its optional dependencies.' }];
 }

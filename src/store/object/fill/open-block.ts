@@ -1,7 +1,6 @@
 /** A block that is being filled. Its memory may have another tenant's bytes, so nothing reads beyond `filledBytes`. */
-
 import { copyInto } from '../../../base/bytes.ts';
-import { blake3 } from '../../../base/hash/hash.ts';
+import { startBlake3 } from '../../../base/hash/hash.ts';
 import type { Hasher } from '../../../base/hash/hasher.ts';
 import { nameBlock, nameOfDigest } from '../../../contracts/storage/block-name.ts';
 import { checksumTable, chunkBytes, tableBytesOf } from '../../volume/stored-form.ts';
@@ -52,7 +51,7 @@ export class OpenBlock {
 
   hashSlice(): void {
     const slice = this.nextSlice();
-    this.#slices ??= { hasher: blake3.start(), table: new Uint8Array(tableBytesOf(this.maxBytes)) };
+    this.#slices ??= { hasher: startBlake3(), table: new Uint8Array(tableBytesOf(this.maxBytes)) };
     this.#slices.hasher.update(slice);
     this.#slices.table.set(checksumTable([slice]), tableBytesOf(this.#hashedBytes));
     this.#hashedBytes += slice.byteLength;

@@ -6,7 +6,7 @@ import { connect, Socket } from 'node:net';
 import type { MessagePort } from 'node:worker_threads';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { CopysetError, toWire } from '../../../base/errors.ts';
-import { blake3, crc32 } from '../../../base/hash/hash.ts';
+import { crc32, startBlake3 } from '../../../base/hash/hash.ts';
 import { Handshakes } from '../../../base/net/handshakes.ts';
 import { onTlsError } from '../../../base/net/tls-errors.ts';
 import { nameOfDigest } from '../../../contracts/storage/block-name.ts';
@@ -166,7 +166,7 @@ class BlockSocket {
   /** Each chunk's checksum is computed as soon as the chunk is complete, while it is still in the CPU's cache. */
   #sinkFor({ into, chunksFrom = into.byteLength, computesName }: Destination): BodySink {
     const checksums: number[] = [];
-    const hasher = computesName ? blake3.start() : undefined;
+    const hasher = computesName ? startBlake3() : undefined;
     let from = chunksFrom;
     const onProgress = (filledBytes: number) => {
       for (; from + blockChunkBytes <= filledBytes; from += blockChunkBytes) {
