@@ -17,7 +17,7 @@ import { makeDirectory } from '../startup/directory/make-directory.ts';
 import type { NodeCredentials } from '../startup/site/authority.ts';
 import { stopWithThisProcess } from '../startup/watchdog.ts';
 import { checkPortIsFree, parseAddress } from './addresses.ts';
-import { type EtcdProgram, etcdEnvironment, partsOf } from './etcd-program.ts';
+import { type EtcdProgram, etcdEnvironment } from './etcd-program.ts';
 
 /** What every run of etcd on one node needs. */
 export type EtcdHost = {
@@ -122,10 +122,9 @@ function messageIn(line: string): string {
   return (text.split('\n')[0] ?? '').slice(0, maxLineLength);
 }
 
-function memberFlags({ program, directory, folder, self, bindHost, quotaBytes, relay }: EtcdRun): string[] {
+function memberFlags({ directory, folder, self, bindHost, quotaBytes, relay }: EtcdRun): string[] {
   const bound = (advertised: string) => `https://${address.print({ ...parseAddress(advertised), host: bindHost })}`;
   const peerUrls = [bound(self.peer), ...(relay?.alsoAt ?? []).map((each) => `https://${each}`)];
-  const experimental = partsOf(program.version).minor < 6 ? 'experimental-' : '';
   return [
     `--name=${self.name}`,
     `--data-dir=${resolve(directory, folder)}`,
@@ -134,14 +133,12 @@ function memberFlags({ program, directory, folder, self, bindHost, quotaBytes, r
     `--listen-peer-urls=${peerUrls.join()}`,
     `--initial-advertise-peer-urls=https://${self.peer}`,
     `--quota-backend-bytes=${quotaBytes ?? defaultQuotaBytes}`,
-    // etcd keeps this many commits in memory. The default before 3.6 is ten times as many.
-    '--snapshot-count=10000',
     '--pre-vote',
     '--enable-grpc-gateway=false',
     '--logger=zap',
     '--log-level=warn',
     // A peer's source address differs from the address in its certificate behind NAT and on loopback.
-    `--${experimental}peer-skip-client-san-verification`,
+    '--peer-skip-client-san-verification',
   ];
 }
 

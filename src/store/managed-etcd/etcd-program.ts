@@ -4,12 +4,12 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { CopysetError } from '../../base/errors.ts';
+import { isSupported, parseVersion, supportedEtcd } from '../kv/etcd/version.ts';
 
 /** `version` has the form `3.7.4`. */
 export type EtcdProgram = { readonly path: string; readonly version: string };
 
 const packagedEtcd = join(import.meta.dirname, '../../../libexec/etcd');
-export const supportedEtcd = 'etcd 3.6.9 or later';
 const howToInstall =
   `Copyset's Debian package and image include etcd. Otherwise put ${supportedEtcd} in PATH; ` +
   'see https://etcd.io/docs/latest/install/';
@@ -21,16 +21,20 @@ export function etcdEnvironment(): NodeJS.ProcessEnv {
     // etcd trusts any server at a member's http:// URL, which a thief can record before `node rekey`. No flag
     // forbids such URLs, so they get a proxy that cannot exist. Go uses it neither for https:// nor for loopback.
     HTTP_PROXY: 'http://127.0.0.1:0',
-    // etcd 3.4 starts on ARM only with this variable.
-    ...(process.arch === 'arm64' && { ETCD_UNSUPPORTED_ARCH: 'arm64' }),
   };
 }
 
 /**
- * Prefers the package's etcd to the one in PATH, unless it cannot follow the version that the node has `used`, as after
- * an upgrade from a much earlier release. Rejects with `precondition_failed` if etcd is missing or too old.
+ * Prefers the package's etcd to the one in PATH, unless it cannot follow the version that the node has `used`. Rejects
+ * with `precondition_failed` if etcd is missing, or if it or the node's data is too old.
  */
 export async function findEtcd(used?: string, packaged = packagedEtcd): Promise<EtcdProgram> {
+  if (used !== undefined && parseVersion(used).minor < 6)
+    throw new CopysetError(
+      'precondition_failed',
+      `This node last ran etcd ${used}, which is too old. Upgrade the site to ${supportedEtcd} with Copyset ` +
+        '7c9bcd333 first; see the section "etcd" of docs/operating/upgrade.md',
+    );
   if (!existsSync(packaged)) return await inspect('etcd');
   const own = await inspect(packaged);
   return used === undefined || canFollow(own.version, used) ? own : await inspect('etcd').catch(() => own);
@@ -46,31 +50,13 @@ async function inspect(path: string): Promise<EtcdProgram> {
   });
   const version = /^etcd Version: (3\.\d+\.\d+)/m.exec(stdout)?.[1];
   if (version === undefined) throw refuse(`\`${path} --version\` does not print a version of etcd 3`);
-  if (!isSafe(version)) throw refuse(`etcd ${version} is too old, and can lose acknowledged writes`);
+  if (!isSupported(version)) throw refuse(`etcd ${version} is too old`);
   return { path, version };
 }
 
-export function partsOf(version: string): { readonly minor: number; readonly patch: number } {
-  const [, minor = 0, patch = 0] = version.split('.').map(Number);
-  return { minor, patch };
-}
-
-/** Earlier releases have https://github.com/etcd-io/etcd/issues/14370. */
-export function isSafe(version: string): boolean {
-  const { minor, patch } = partsOf(version);
-  return minor > 5 || (minor === 5 && patch >= 6) || (minor === 4 && patch >= 22);
-}
-
-/** Earlier releases are at the end of their life, or have https://github.com/etcd-io/etcd/issues/20418. */
-export function isSupported(version: string): boolean {
-  const { minor, patch } = partsOf(version);
-  return minor > 6 || (minor === 6 && patch >= 9);
-}
-
 function canFollow(own: string, used: string): boolean {
-  const [next, previous] = [partsOf(own), partsOf(used)];
-  const mayUpgrade = previous.minor !== 5 || previous.patch >= 26;
-  return next.minor === previous.minor || (next.minor === previous.minor + 1 && mayUpgrade);
+  const step = parseVersion(own).minor - parseVersion(used).minor;
+  return step === 0 || step === 1;
 }
 
 /** Throws `precondition_failed` unless etcd `own` can open the data, or join the cluster, of etcd `used`. */
@@ -78,7 +64,7 @@ export function checkEtcdVersion(own: string, used: string): void {
   if (canFollow(own, used)) return;
   throw new CopysetError(
     'precondition_failed',
-    `This machine has etcd ${own}, but the site uses ${used}. Install etcd 3.${partsOf(used).minor} in PATH. ` +
-      'etcd cannot go back or skip a minor version, and 3.6 needs 3.5.26 first',
+    `This machine has etcd ${own}, but the site uses ${used}. Install etcd 3.${parseVersion(used).minor} in PATH. ` +
+      'etcd cannot go back or skip a minor version',
   );
 }

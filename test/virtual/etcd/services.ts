@@ -3,6 +3,7 @@ import { create, type DescMessage, fromBinary, type MessageInitShape, toBinary }
 import {
   HashKVRequestSchema,
   HashKVResponseSchema,
+  MemberListRequestSchema,
   MemberListResponseSchema,
   RangeRequestSchema,
   StatusResponseSchema,
@@ -70,6 +71,7 @@ async function read(member: Member, call: ServerCall): Promise<string> {
       return readRange(member.database, request);
     }
     case 'MemberList': {
+      if (fromBinary(MemberListRequestSchema, call.message).linearizable) await member.catchUp(call);
       const members = member.settings.peers.map(({ id, name, url }) => {
         return { ID: BigInt(id), name, peerURLs: [url], clientURLs: member.clientUrlsOf(id) };
       });

@@ -15,12 +15,10 @@ import type { ServerOptions } from '../../../server/running-server.ts';
 import { type StoreEntry, storeCodec, storeKey } from '../../../store/catalog/records/store-entry.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { uncheckedError, verifiedValue } from '../../../store/kv/checksum.ts';
-import { readVersions } from '../../../store/kv/etcd/metrics.ts';
 import { currentInstance, namesIn } from '../../../store/kv/postgres/schema.ts';
 import { serverName, serverUrls } from '../../../store/kv/postgres/session.ts';
-import { etcdOptions, openCatalogAt, withoutSecrets } from '../../../store/startup/catalog/catalog-url.ts';
+import { openCatalogAt, withoutSecrets } from '../../../store/startup/catalog/catalog-url.ts';
 import type { Diagnosis } from './diagnosis.ts';
-import { checkEtcdSupport } from './etcd-version.ts';
 
 const timeoutMs = 5_000;
 const oldestPostgres = 150_000;
@@ -94,14 +92,12 @@ async function checkEtcd(url: string, check: 'catalog' | 'arbiter'): Promise<Dia
     await using stack = new AsyncDisposableStack();
     const kv = stack.adopt(await raceAbort(openCatalogAt(url, check), limit.signal), (open) => open.close());
     const members = await kv.members?.({});
-    const versions = await readVersions(await etcdOptions(url, ''), {});
     // The warning is about the catalog, and a site works without its arbiter.
     const issues = (members ? databaseIssues(members) : []).filter(
       ({ severity }) => check === 'catalog' || severity === 'problem',
     );
     return [
       { check, state: 'ok', message: `${name} answers.` },
-      ...versions.flatMap(({ version, endpoint }) => checkEtcdSupport(version, endpoint, check)),
       ...issues.map(({ severity: state, message }) => ({ check, state, message })),
     ];
   } catch (error) {

@@ -9,7 +9,6 @@ import { checkEtcdVersion, findEtcd } from '../../../store/managed-etcd/etcd-pro
 import { readSiteFile, type SiteFile } from '../../../store/startup/site/site-file.ts';
 import { readSiteKey } from '../../../store/startup/site/site-key.ts';
 import type { Diagnosis } from './diagnosis.ts';
-import { checkEtcdSupport } from './etcd-version.ts';
 
 const check = 'catalog';
 const readableByOthers = 0o004;
@@ -21,7 +20,6 @@ export async function checkManagedEtcd(directory: string): Promise<Diagnosis[]> 
   if (file.member !== undefined) checkEtcdVersion(version, file.etcdVersion ?? version);
   return [
     { check, state: 'ok', message: `This node can run etcd ${version} (${path}).` },
-    ...checkEtcdSupport(version, path, check),
     ...(await checkKey(directory)),
     ...(await checkMember(directory, file)),
     ...findRemoved(directory),

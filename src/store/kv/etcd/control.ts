@@ -9,7 +9,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { Endpoint, type EndpointOptions, generated } from './endpoint.ts';
-import { AlarmRequest_AlarmAction, AlarmType, Cluster, KV, Maintenance } from './generated/rpc_pb.js';
+import { AlarmRequest_AlarmAction, AlarmType, Cluster, Maintenance } from './generated/rpc_pb.js';
 import type { ManagedCluster } from './survey.ts';
 
 type ControlOptions = EndpointOptions & Pick<ManagedCluster, 'checkSoleVoter'>;
@@ -56,10 +56,12 @@ export class EtcdControl {
    */
   async members(address: string, cluster: string, { signal }: CallOptions = {}): Promise<EtcdMember[]> {
     const endpoint = this.#at(address);
-    // etcd 3.4 lists what the member has applied so far. A linearizable read makes the member catch up first.
-    const read = { key: Uint8Array.of(0), countOnly: true };
-    await endpoint.call(generated(KV.method.range), read, { signal, needsLeader: true });
-    const { header, members } = await endpoint.call(generated(Cluster.method.memberList), {}, { signal });
+    const sending = { signal, needsLeader: true };
+    const { header, members } = await endpoint.call(
+      generated(Cluster.method.memberList),
+      { linearizable: true },
+      sending,
+    );
     if (header?.clusterId.toString(16) !== cluster)
       throw new CopysetError('kv.unreachable', `etcd at ${address} belongs to another cluster than this node`);
     if (members.filter(({ isLearner }) => !isLearner).length === 1) await this.#options.checkSoleVoter?.(endpoint);

@@ -1,13 +1,11 @@
-/** Reads the metrics of a member of etcd, which are available in all versions and without a login. */
+/** Reads the metrics of a member of etcd, which are available without a login. */
 import { get as getHttp } from 'node:http';
 import { get as getHttps } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
-import { deadline, systemClock } from '../../../base/clock.ts';
+import { deadline } from '../../../base/clock.ts';
 import type { EndpointOptions } from './endpoint.ts';
 import type { Member } from './member.ts';
-
-const versionTimeoutMs = 5_000;
 
 /** Resolves with an empty text if the member does not answer. */
 export async function readMetrics(address: string, options: EndpointOptions, call: CallOptions): Promise<string> {
@@ -51,17 +49,4 @@ export async function readStartTime(
   // Behind a proxy, the metrics can be those of another process.
   const isOwn = metricIn(metrics, `etcd_server_id\\{server_id="${id}"\\}`) !== undefined;
   return isOwn ? metricIn(metrics, 'process_start_time_seconds') : undefined;
-}
-
-/** Returns the version, such as `3.7.4`, of each member that answers. */
-export async function readVersions(
-  { endpoints, tls }: Pick<EndpointOptions, 'tls'> & { readonly endpoints: readonly string[] },
-  call: CallOptions,
-): Promise<{ readonly endpoint: string; readonly version: string }[]> {
-  const ask = async (endpoint: string) => {
-    const metrics = await readMetrics(endpoint, { tls, clock: systemClock, callTimeoutMs: versionTimeoutMs }, call);
-    const version = /^etcd_server_version\{server_version="([\d.]+)/m.exec(metrics)?.[1];
-    return version === undefined ? [] : [{ endpoint, version }];
-  };
-  return (await Promise.all(endpoints.map(ask))).flat();
 }

@@ -1,6 +1,6 @@
 /**
  * Reads the space usage of etcd members from their metrics. The gRPC call `Status` is not used, because it needs an
- * administrator in some versions, and reports the quota only since etcd 3.6.
+ * administrator in some versions.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { MiB } from '../../../base/units.ts';

@@ -54,7 +54,10 @@ export async function openCatalogAt(url: string, use: Use = 'catalog'): Promise<
   }
   if (url.startsWith('etcd://')) {
     const { openEtcdKv } = await import('../../kv/etcd/etcd-kv.ts');
-    return openEtcdKv(await etcdOptions(url, places[use].suffix));
+    const { refuseOldMembers } = await import('../../kv/etcd/version.ts');
+    const options = await etcdOptions(url, places[use].suffix);
+    await refuseOldMembers(options);
+    return openEtcdKv(options);
   }
   if (url.startsWith(socketScheme)) return openSocket(url.slice(socketScheme.length));
   throw new CopysetError('request.invalid', `${withoutSecrets(url)}: the catalog is at postgres://… or etcd://…`);

@@ -7,17 +7,17 @@ const missing = whyNoEtcd() ?? (existsSync('/usr/bin/etcd') ? undefined : "Debia
 
 afterEach(() => vi.unstubAllEnvs());
 
-async function warningsAboutSupport() {
+async function diagnose() {
   await using stack = new AsyncDisposableStack();
   const { endpoint } = stack.adopt(await startEtcd(), (etcd) => etcd.stop());
-  const found = await checkCatalog({ catalog: `etcd://${endpoint}/copyset` });
-  expect(found[0]).toMatchObject({ state: 'ok' });
-  return found.filter(({ message }) => message.includes('not supported'));
+  return await checkCatalog({ catalog: `etcd://${endpoint}/copyset` });
 }
 
-test("doctor accepts the etcd of the packages, and warns about Debian 12's", async ({ skip }) => {
+test("doctor accepts the etcd of the packages, and refuses Debian 12's", async ({ skip }) => {
   skip(missing !== undefined, `skipped: ${missing}`);
-  expect(await warningsAboutSupport()).toEqual([]);
+  expect(await diagnose()).toMatchObject([{ state: 'ok' }, { message: expect.stringContaining('no redundancy') }]);
   vi.stubEnv('PATH', '/usr/bin');
-  expect(await warningsAboutSupport()).toMatchObject([{ state: 'warning', message: expect.stringMatching(/3\.4\./) }]);
+  expect(await diagnose()).toMatchObject([
+    { state: 'problem', message: expect.stringMatching(/3\.4\..* too old\. Upgrade/) },
+  ]);
 });
