@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { defineConfig } from 'vitest/config';
-import { safetyFlags } from './bin/runtime.mjs';
+import { v8Flags } from './bin/runtime.mjs';
 import { findTestFiles, knownTags, type TestFile } from './tools/test/selection.ts';
 
 const isFullSize = process.env.TEST_SIZE === 'full';
@@ -24,7 +24,7 @@ function project(name: TestFile['project'], groupOrder: number, timeoutMinutes: 
     sequence: { groupOrder },
     pool: 'forks',
     env: { COPYSET_POISON_MEMORY: '1' },
-    execArgv: [...safetyFlags, `--import=${new URL('bin/resolve-sources.mjs', import.meta.url).href}`],
+    execArgv: [...v8Flags, `--import=${new URL('bin/resolve-sources.mjs', import.meta.url).href}`],
     setupFiles: ['tools/test/setup.ts', ...setupFiles[name]],
     testTimeout: timeoutMs,
     hookTimeout: timeoutMs,

@@ -1,2 +1,2 @@
 /** The part of runtime.mjs that TypeScript files import. */
-export const safetyFlags: readonly string[];
+export const v8Flags: readonly string[];

@@ -51,12 +51,19 @@ const heapGrowthPercent = 40;
 const fewerCollections = '--external-memory-accounted-in-global-limit';
 
 /**
- * Every process that runs Copyset's code needs these flags, so the tests pass them too.
- *
  * V8 aborts the process if the caller of a fast API call is deoptimized during the call. In Node 26.15, that can happen
  * in `Buffer.compare`, which allocates memory for short arrays and may thereby start a garbage collection.
  */
-export const safetyFlags = ['--no-turbo-fast-api-calls'];
+const noFastCalls = '--no-turbo-fast-api-calls';
+
+/** The flags of V8 for every process that runs Copyset's code. The tests pass them too. */
+export const v8Flags = [
+  `--max-semi-space-size=${youngGenerationMiB}`,
+  `--min-semi-space-size=${youngGenerationMiB}`,
+  `--heap-growing-percent=${heapGrowthPercent}`,
+  // Later releases do not get these flags, because Node does not start with a flag that V8 has dropped.
+  ...(findNode() === packagedNode || runningNode === 26 ? [fewerCollections, noFastCalls] : []),
+];
 
 /** Lets later starts skip compilation. Node ignores it if the folder is not writable. */
 const compileCache = `${root}node_modules/.cache/copyset`;
@@ -86,14 +93,7 @@ export function findNode() {
 /** Replaces this process by the script. */
 export function runScript(script, args) {
   const node = findNode();
-  const flags = [
-    '--disable-warning=ExperimentalWarning',
-    `--max-semi-space-size=${youngGenerationMiB}`,
-    `--min-semi-space-size=${youngGenerationMiB}`,
-    `--heap-growing-percent=${heapGrowthPercent}`,
-  ];
-  // Only Node 26 gets these flags, because Node does not start with a flag that V8 has dropped.
-  if (node === packagedNode || runningNode === 26) flags.push(fewerCollections, ...safetyFlags);
+  const flags = ['--disable-warning=ExperimentalWarning', ...v8Flags];
   if (script.endsWith('.ts')) flags.push(`--import=${new URL('resolve-sources.mjs', import.meta.url).href}`);
   const argv = [...flags, root + script, ...args];
   const env = { ...allocator, UV_THREADPOOL_SIZE: poolThreads, NODE_COMPILE_CACHE: compileCache, ...process.env };

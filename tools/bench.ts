@@ -1,5 +1,7 @@
 /** `npm run bench -- NAME` runs bench/NAME/main.ts. The first comment of that file is the text for `--help`. */
+
 import { readFileSync } from 'node:fs';
+import { present } from '../src/base/assert.ts';
 import { root } from './process.ts';
 
 const benchmarks = {
@@ -41,7 +43,11 @@ if (import.meta.main) {
   const action = chooseAction(process.argv.slice(2));
   if ('run' in action) {
     // The benchmark replaces this process, so it receives the signals and decides the exit code.
-    process.execve?.(process.execPath, [process.execPath, ...process.execArgv, ...action.run], process.env);
+    present(process.execve, 'execve')(
+      process.execPath,
+      [process.execPath, ...process.execArgv, ...action.run],
+      process.env,
+    );
   } else if ('print' in action) {
     console.log(action.print);
   } else {

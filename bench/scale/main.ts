@@ -33,7 +33,6 @@ const heapOptions = [
   '--max-semi-space-size=64',
   '--initial-old-space-size=3000',
   '--max-old-space-size=12000',
-  '--external-memory-accounted-in-global-limit',
 ];
 
 function readOptions(args: readonly string[]) {

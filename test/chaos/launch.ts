@@ -3,7 +3,7 @@ import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { addAbortListener, once } from 'node:events';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { safetyFlags } from '../../bin/runtime.mjs';
+import { v8Flags } from '../../bin/runtime.mjs';
 import { installIfPossible } from '../../tools/engines/debian.ts';
 import { whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../tools/engines/postgres.ts';
@@ -41,7 +41,7 @@ function startRun({ backend, steps, longMinutes }: Plan, project: string, folder
   const timeout = (longMinutes === undefined ? 15 + steps.length / 2 : longMinutes + 180) * 60_000;
   const resolver = `--import=${join(project, 'bin/resolve-sources.mjs')}`;
   const env = { ...process.env, COPYSET_POISON_MEMORY: '1' };
-  return spawn(process.execPath, [...safetyFlags, resolver, ...args], { stdio: 'inherit', env, timeout });
+  return spawn(process.execPath, [...v8Flags, resolver, ...args], { stdio: 'inherit', env, timeout });
 }
 
 /** `project` is the directory of the program under test. After `signal`, the run still cleans up. */

@@ -1,14 +1,9 @@
 /** Starts Node.js for a simulation. It does not inherit the user's environment, such as the locale. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { join } from 'node:path';
-import { safetyFlags } from '../../bin/runtime.mjs';
+import { v8Flags } from '../../bin/runtime.mjs';
 
-const flags = [
-  '--disable-warning=ExperimentalWarning',
-  ...safetyFlags,
-  '--min-semi-space-size=32',
-  '--max-semi-space-size=32',
-];
+const flags = ['--disable-warning=ExperimentalWarning', ...v8Flags];
 
 /** `args` begin with the script, which belongs to `project`. */
 export function spawnSimulation(args: readonly string[], project: string): ChildProcess {

@@ -4,7 +4,7 @@
  */
 import { createHash, createHmac, type Hash, hash, timingSafeEqual } from 'node:crypto';
 import { createRequire } from 'node:module';
-import { asBuffer, totalBytes, writeHex } from '../bytes.ts';
+import { totalBytes, writeHex } from '../bytes.ts';
 import type { Hasher } from './hasher.ts';
 
 export const digestBytes = 32;
@@ -25,9 +25,7 @@ export function sha256(...pieces: readonly Uint8Array[]): Uint8Array {
 
 /** HMAC-SHA256 (RFC 2104). */
 export function hmacSha256(key: Uint8Array, message: Uint8Array): Uint8Array {
-  // The key is passed as a string, because Node.js 24 needs 40 microseconds more to check a key in a buffer.
-  const keyText = asBuffer(key).toString('latin1');
-  return digestFromText(createHmac('sha256', keyText, { encoding: 'latin1' }).update(message).digest('binary'));
+  return digestFromText(createHmac('sha256', key).update(message).digest('binary'));
 }
 
 /** Converts a digest from a binary string. Node.js returns such a string much faster than a new buffer. */
