@@ -43,35 +43,46 @@ export function withLimit(group: GroupRecord, name: string, bytesPerSecond: numb
   return { ...group, limits: [...others, { site: name, bytesPerSecond }] };
 }
 
-/** Makes two sites a protected pair, or ends that. See `GroupService.protectSites`. */
-export function withPair(
+/** Makes two sites a protected pair. See `GroupService.protectSites`. */
+export function protectPair(
   group: GroupRecord,
-  { sites: names = [], stop, force }: PairChange,
+  { sites: names = [] }: PairChange,
   { nowMs, hasArbiter }: { readonly nowMs: number; readonly hasArbiter: boolean },
 ): GroupRecord {
-  requireHome(group, 'Protecting a pair of sites');
   const [one, other] = choosePair(group, names);
-  const isPair = partnerOf(group, one)?.id === other.id;
-  if (isPair !== (stop === true)) return group;
-  if (isPair && force !== true)
-    throw needsForce([
-      `New buckets of sites ${one.name} and ${other.name} would get no standby, and the group's home, edges and ` +
-        'targets would no longer fail over by themselves.',
-    ]);
-  for (const site of isPair ? [] : [one, other]) {
+  if (partnerOf(group, one)?.id === other.id) return group;
+  for (const site of [one, other]) {
     if (site.id === group.self && !hasArbiter) throw new CopysetError('request.invalid', needsArbiter);
     const partner = partnerOf(group, site)?.name;
     if (partner === undefined) continue;
     const advice = `End that first with ${cmd`copyset site protect ${site.name} ${partner} --stop`}`;
     throw new CopysetError('precondition_failed', `Site ${site.name} is paired with site ${partner}. ${advice}`);
   }
-  // The new setting must win a merge even if the earlier one came from a clock that was ahead.
-  const atMs = Math.max(Math.floor(nowMs), ...[one, other].map(({ pairing }) => (pairing?.atMs ?? 0) + 1));
-  const naming = ({ name }: SiteEntry) => ({ pairing: { partner: isPair ? undefined : name, atMs } });
-  return withSite(withSite(group, one.id, naming(other)), other.id, naming(one));
+  const atMs = pairingTimeMs([one, other], nowMs);
+  const halfPaired = withSite(group, one.id, { pairing: { partner: other.name, atMs } });
+  return withSite(halfPaired, other.id, { pairing: { partner: one.name, atMs } });
+}
+
+/** Ends the protection of a pair. */
+export function endPair(group: GroupRecord, { sites: names = [], force }: PairChange, nowMs: number): GroupRecord {
+  const [one, other] = choosePair(group, names);
+  if (partnerOf(group, one)?.id !== other.id) return group;
+  if (force !== true)
+    throw needsForce([
+      `New buckets of sites ${one.name} and ${other.name} would get no standby, and the group's home, edges and ` +
+        'targets would no longer fail over by themselves.',
+    ]);
+  const pairing = { partner: undefined, atMs: pairingTimeMs([one, other], nowMs) };
+  return withSite(withSite(group, one.id, { pairing }), other.id, { pairing });
+}
+
+/** The new setting must win a merge even if the earlier one came from a clock that was ahead. */
+function pairingTimeMs(sites: readonly SiteEntry[], nowMs: number): number {
+  return Math.max(Math.floor(nowMs), ...sites.map(({ pairing }) => (pairing?.atMs ?? 0) + 1));
 }
 
 function choosePair(group: GroupRecord, names: readonly string[]): readonly [SiteEntry, SiteEntry] {
+  requireHome(group, 'Protecting a pair of sites');
   const self = selfOf(group);
   const named = [...new Set(names)].map((name) => (name === self.name ? self : findPeer(group, name)));
   const [one, other, third] = named.length === 0 ? membersOf(group) : named;

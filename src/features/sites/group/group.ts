@@ -15,7 +15,7 @@ import { type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { answering, type BlockMethod, type GroupView, type PeerMethod } from '../peers.ts';
 import type { AccessKeyComparison } from '../replication.ts';
 import { followAccount } from './account.ts';
-import { forgetGroup, refuseToAbandon, withLimit, withoutName, withPair } from './changes.ts';
+import { endPair, forgetGroup, protectPair, refuseToAbandon, withLimit, withoutName } from './changes.ts';
 import { compareAccessKeys } from './compare-access-keys.ts';
 import { type Departures, refuseLeaving, refuseRemoval, refuseReplacement } from './departures.ts';
 import type { Dependents, GroupDependencies, OtherCallers } from './dependencies.ts';
@@ -282,8 +282,10 @@ export class Group {
       this.#change((group) => withLimit(group, name, bytesPerSecond), options),
     protectSites: (change, options = {}) => {
       const { clock, arbiter } = this.#records.deps;
-      const facts = { nowMs: clock.wallMs(), hasArbiter: arbiter !== undefined };
-      return this.#change((group) => withPair(group, change, facts), options);
+      const nowMs = clock.wallMs();
+      if (change.stop === true) return this.#change((group) => endPair(group, change, nowMs), options);
+      const facts = { nowMs, hasArbiter: arbiter !== undefined };
+      return this.#change((group) => protectPair(group, change, facts), options);
     },
     leaveGroup: async ({ force }, options = {}) => {
       if (force !== true) await refuseLeaving(this.#departures, options);
