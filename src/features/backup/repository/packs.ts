@@ -1,4 +1,5 @@
 /** The blocks of a repository: finds them in their packs, reads them, and writes new packs. */
+import { isDeepStrictEqual } from 'node:util';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { InFlight, mapBounded } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
@@ -67,7 +68,8 @@ export class Packs {
   async refresh({ isQuick = false, ...options }: CallOptions & { readonly isQuick?: boolean }): Promise<boolean> {
     const { index, retired, pause } = this.#deps;
     await index.clearIfDamaged(() => pause(options), { isQuick });
-    const before = `${index.packs.length} ${this.digest()}`;
+    const summarize = () => ({ indexed: index.packs.length, usable: digestOf(this.usable()) });
+    const before = summarize();
     await retired.read(options);
     const known = new Map(index.packs.map(({ id, bytes }) => [id, bytes]));
     const added: ListedPack[] = [];
@@ -88,7 +90,7 @@ export class Packs {
       const entries = found.entries.filter((entry) => found.start + entry.at + entry.bytes <= bytes);
       await index.add(id, bytes, { start: found.start, entries }, () => pause(options));
     });
-    return known.size > 0 || before !== `${index.packs.length} ${this.digest()}`;
+    return known.size > 0 || !isDeepStrictEqual(before, summarize());
   }
 
   async *#list(options: CallOptions): AsyncGenerator<ListedPack> {
@@ -137,12 +139,14 @@ export class Packs {
 
   /** Returns a text that changes whenever a usable pack appears, disappears, changes its size or is retired. */
   digest(): string {
-    return digestOf(this.usable());
+    return formatDigest(digestOf(this.usable()));
   }
 
   /** Whether the packs that had this digest are known to be unchanged. Another job may have added others. */
-  stillHas(digest: string | undefined): boolean {
-    return digest !== undefined && digest === digestOf(this.usable().slice(0, Number.parseInt(digest, 10)));
+  stillHas(stored: string | undefined): boolean {
+    if (stored === undefined) return false;
+    const digest = parseDigest(stored);
+    return isDeepStrictEqual(digest, digestOf(this.usable().slice(0, digest.count)));
   }
 
   /** Whether a new snapshot can rely on the block. */
@@ -185,13 +189,26 @@ export class Packs {
   }
 }
 
+type PackDigest = { readonly count: number; readonly sum: number };
+
 /** The ids are random, so their sum is as good as a hash, and needs no sorting. */
-function digestOf(packs: readonly Pack[]): string {
+function digestOf(packs: readonly Pack[]): PackDigest {
   const sum = packs.reduce(
     (total, { id, bytes }) => (total + Number.parseInt(id.slice(0, 12), 16) + bytes) % 2 ** 48,
     0,
   );
-  return `${packs.length} ${sum}`;
+  return { count: packs.length, sum };
+}
+
+/** The record of a repository stores a digest as this text. */
+function formatDigest({ count, sum }: PackDigest): string {
+  return `${count} ${sum}`;
+}
+
+/** Any other text gives a digest that no packs have. */
+function parseDigest(stored: string): PackDigest {
+  const [count = Number.NaN, sum = Number.NaN] = stored.split(' ').map(Number);
+  return { count, sum };
 }
 
 export class BlockReader {
