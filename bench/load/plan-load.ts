@@ -34,7 +34,7 @@ class Tally {
 }
 
 /** Repeats the requests until the time is over or the limit is reached. */
-function* turns(rows: readonly Row[], untilMs: number): Generator<{ readonly row: Row; readonly number: number }> {
+function* cycleRows(rows: readonly Row[], untilMs: number): Generator<{ readonly row: Row; readonly number: number }> {
   for (let number = 0; performance.now() < untilMs && (limit === 0 || number < limit); number++) {
     yield { row: rows[number % rows.length] as Row, number };
   }
@@ -62,7 +62,7 @@ async function run(file: FileHandle): Promise<PlanOutcome> {
   const rows = await readRows(file);
   const heads = await Promise.all(rows.map((row) => readAt(file, row.headAt, row.headBytes)));
   const startedMs = performance.now();
-  const left = turns(rows, startedMs + milliseconds);
+  const left = cycleRows(rows, startedMs + milliseconds);
   const tally = new Tally();
   const work = Array.from({ length: connections }, async (_, at) => {
     const host = hosts[at % hosts.length] as string;

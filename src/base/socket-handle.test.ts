@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import type { AddressInfo, Socket } from 'node:net';
 import { Readable } from 'node:stream';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { connect, createServer } from 'node:tls';
 import { expect, onTestFinished, test } from 'vitest';
 import { testCertificate } from '../../test/support/test-certificate.ts';
@@ -28,7 +28,7 @@ test.each([true, false])('a TLS socket delivers all bytes, and few after a pause
   connect({ host: '127.0.0.1', port, ca: testCertificate.cert, servername: 'localhost' }).end(sent).resume();
   const [socket] = (await once(server, 'secureConnection')) as [Socket];
   while (!socket.readableEnded) {
-    for (let turn = 0; turn < 3; turn++) await nextTurn();
+    for (let iteration = 0; iteration < 3; iteration++) await nextIteration();
     // One read from the kernel can complete a record that an earlier one has begun.
     expect(bytesSinceResume).toBeLessThanOrEqual(80 * KiB);
     bytesSinceResume = 0;

@@ -1,5 +1,5 @@
 import { EventEmitter } from 'node:events';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Random } from '../../src/base/random.ts';
 import type { Port } from '../../src/server/threads/messages.ts';
 
@@ -12,7 +12,7 @@ export function delayedChannel(random: Random): { readonly port1: Port; readonly
       postMessage(value, transferred = []) {
         const message = structuredClone(value, { transfer: [...transferred] });
         delivered = delivered.then(async () => {
-          for (let turns = random.integer(5); turns > 0; turns--) await nextTurn();
+          for (let iterations = random.integer(5); iterations > 0; iterations--) await nextIteration();
           there.emit('message', message);
         });
       },

@@ -2,7 +2,7 @@
  * Simulated time. It advances to the next sleeper only when nothing else can run, so hours pass in a moment and a seed
  * always gives the same history.
  */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { type CallOptions, raceAbort } from '../../src/base/async/abort.ts';
 import type { Clock } from '../../src/base/clock.ts';
 import { CopysetError } from '../../src/base/errors.ts';
@@ -39,7 +39,7 @@ export class SimTime {
       settled = true;
     };
     promise.then(settle, settle);
-    for (await nextTurn(); !settled; await nextTurn()) {
+    for (await nextIteration(); !settled; await nextIteration()) {
       if (this.#realWork.length > 0) {
         await Promise.allSettled(this.#realWork.splice(0));
         continue;

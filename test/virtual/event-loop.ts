@@ -68,7 +68,7 @@ export function enqueue(event: ScheduledEvent): void {
 function runBatch(): void {
   isRunning = queue.size > 0 && holds === 0;
   if (!isRunning) return;
-  for (let turn = 0; turn < eventsPerBatch; turn++) setImmediate(runNext);
+  for (let iteration = 0; iteration < eventsPerBatch; iteration++) setImmediate(runNext);
   setImmediate(runBatch);
 }
 

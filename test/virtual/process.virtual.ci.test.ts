@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { expect, test } from 'vitest';
 import { computeInSteps } from '../../src/base/async/steps.ts';
 import { ThreadShares } from '../../src/store/disk/os/thread-shares.ts';
-import { ownTurn } from '../../src/store/volume/segment/index-steps.ts';
+import { awaitIndexStep } from '../../src/store/volume/segment/index-steps.ts';
 import { addMachine } from './machine.ts';
 import { VirtualProcess } from './process.ts';
 import { leap, sleep } from './scheduler.ts';
@@ -66,7 +66,7 @@ test('the disk calls of a killed process keep no threads from the next one', asy
 
 test.for([
   ['a long computation', (): Promise<unknown> => computeInSteps(Array(2_000).keys())],
-  ['the scan of a segment', ownTurn],
+  ['the scan of a segment', awaitIndexStep],
 ] as const)('processes that are killed during %s do not block the next one', async ([, work]) => {
   const repeat = (): Promise<void> => work().then(repeat);
   for (let kill = 0; kill < 5; kill++) {

@@ -65,15 +65,15 @@ test('the concurrent deletes of a request let others have a turn', async () => {
   const versions = Array.from({ length: 100 }, (_, at) => `<Key>k</Key><VersionId>::${at + 1}</VersionId>`);
   const body = `<Delete>${versions.map((each) => `<Object>${each}</Object>`).join('')}</Delete>`;
   using spend = vi.spyOn(StepBudget.prototype, 'spend');
-  const turns: number[] = [];
+  const iterations: number[] = [];
   // Time passes only by spending, at a millisecond for 100,000 steps.
   const sinceMs = performance.now();
   const spent = () =>
-    (spend.mock.contexts.at(-1) as StepBudget | undefined)?.spent ?? turns.reduce((sum, steps) => sum + steps, 0);
+    (spend.mock.contexts.at(-1) as StepBudget | undefined)?.spent ?? iterations.reduce((sum, steps) => sum + steps, 0);
   using _ = vi.spyOn(performance, 'now').mockImplementation(() => sinceMs + spent() / 100_000);
   let isRunning = true;
   const count = () => {
-    turns.push(spend.mock.calls.reduce((sum, [steps]) => sum + steps, 0));
+    iterations.push(spend.mock.calls.reduce((sum, [steps]) => sum + steps, 0));
     spend.mockClear();
     if (isRunning) afterTurn(count);
   };
@@ -82,8 +82,8 @@ test('the concurrent deletes of a request let others have a turn', async () => {
     isRunning = false;
   });
   count();
-  expect(turns.reduce((sum, steps) => sum + steps)).toBeGreaterThan(8_000_000);
-  expect(turns.reduce((most, steps) => Math.max(most, steps))).toBeLessThan(1_600_000);
+  expect(iterations.reduce((sum, steps) => sum + steps)).toBeGreaterThan(8_000_000);
+  expect(iterations.reduce((most, steps) => Math.max(most, steps))).toBeLessThan(1_600_000);
 });
 
 test('the largest ordinary policy has enough steps for 1,000 long keys', async () => {

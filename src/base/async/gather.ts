@@ -2,14 +2,14 @@
  * Batching. A busy server needs less CPU time if it handles requests and writes in batches (see
  * docs/design/writes.md).
  */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { afterTurn, type Clock } from '../clock.ts';
 
 /** Resolves when the batch should start. `waiting` returns the number of writes that are in the batch so far. */
 export type Gather = (waiting: () => number) => Promise<void>;
 
 /** If an iteration of the event loop takes less time than this, the loop is considered idle. */
-const idleTurnMs = 0.05;
+const idleIterationMs = 0.05;
 const maxDelayMs = 5;
 /** A batch starts once it has this many writes. Waiting for more would save little and leave the disk idle. */
 const enoughWrites = 32;
@@ -25,9 +25,9 @@ export function gatherWhileBusy(clock: Pick<Clock, 'monotonicMs'>): Gather {
     let isBusy = true;
     do {
       const beforeMs = nowMs;
-      await nextTurn();
+      await nextIteration();
       nowMs = clock.monotonicMs();
-      isBusy = nowMs - beforeMs >= idleTurnMs;
+      isBusy = nowMs - beforeMs >= idleIterationMs;
     } while (isBusy && waiting() > 1 && waiting() < enoughWrites && nowMs - startedMs < maxDelayMs);
   };
 }
@@ -50,25 +50,25 @@ export function startTogether(maxCallers: number): () => Promise<void> {
 
 /** Lets a fixed number of callers pass in each iteration of the event loop, in the order of their arrival. */
 export class Turnstile {
-  readonly #perTurn: number;
+  readonly #perIteration: number;
   readonly #waiting: (() => void)[] = [];
   #passed = 0;
 
-  constructor(perTurn: number) {
-    this.#perTurn = perTurn;
+  constructor(perIteration: number) {
+    this.#perIteration = perIteration;
   }
 
   /** Returns undefined if there is no need to wait. The caller must bound the number of waiters. */
   pass(): Promise<void> | undefined {
-    if (this.#passed === this.#perTurn) return new Promise((resolve) => this.#waiting.push(resolve));
-    if (this.#passed++ === 0) afterTurn(() => this.#turn());
+    if (this.#passed === this.#perIteration) return new Promise((resolve) => this.#waiting.push(resolve));
+    if (this.#passed++ === 0) afterTurn(() => this.#admitWaiting());
     return undefined;
   }
 
-  #turn(): void {
-    const next = this.#waiting.splice(0, this.#perTurn);
+  #admitWaiting(): void {
+    const next = this.#waiting.splice(0, this.#perIteration);
     this.#passed = next.length;
-    if (next.length > 0) afterTurn(() => this.#turn());
+    if (next.length > 0) afterTurn(() => this.#admitWaiting());
     for (const resolve of next) resolve();
   }
 }

@@ -9,10 +9,10 @@ import { paceHandshakes } from './handshakes.ts';
 async function connectSilently(count: number) {
   const stack = new DisposableStack();
   onTestFinished(() => stack.dispose());
-  let [inThisTurn, most] = [0, 0];
+  let [inThisIteration, most] = [0, 0];
   const countHello = () => {
-    most = Math.max(most, ++inThisTurn);
-    afterTurn(() => void inThisTurn--);
+    most = Math.max(most, ++inThisIteration);
+    afterTurn(() => void inThisIteration--);
     return 'echo';
   };
   const server = createServer({ ...testCertificate, ALPNCallback: countHello }, (socket) => {
@@ -33,25 +33,25 @@ async function connectSilently(count: number) {
     secure.write('hello');
     expect(String(await once(secure, 'data'))).toBe('hello');
   };
-  return { sockets, echo, mostPerTurn: () => most };
+  return { sockets, echo, mostPerIteration: () => most };
 }
 
 test('a turn works on at most 32 handshakes', async () => {
-  const { sockets, echo, mostPerTurn } = await connectSilently(360);
+  const { sockets, echo, mostPerIteration } = await connectSilently(360);
   await Promise.all(sockets.filter((_, at) => at % 3 === 0).map(echo));
-  expect(mostPerTurn()).toBeLessThanOrEqual(32);
+  expect(mostPerIteration()).toBeLessThanOrEqual(32);
 });
 
 test('silent clients delay a handshake on a busy server by few turns', async () => {
   const { sockets, echo } = await connectSilently(450);
-  let turns = 0;
+  let iterations = 0;
   const busy = setInterval(() => {
-    turns++;
+    iterations++;
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 12);
   });
   onTestFinished(() => clearInterval(busy));
   await echo(sockets[400] as Socket);
-  expect(turns).toBeLessThan(20);
+  expect(iterations).toBeLessThan(20);
 });
 
 test('a hello in tiny records is not read to its end', async () => {

@@ -16,7 +16,7 @@ import { closeOnError } from './tls-errors.ts';
 /** The connections that may wait to be accepted. Node's default is 511, and Linux allows `net.core.somaxconn`. */
 export const listenBacklog = 4096;
 
-const handshakesPerTurn = 32;
+const handshakesPerIteration = 32;
 const newestSockets = 16;
 const socketsPerRotation = 256;
 const rotationMs = 10;
@@ -38,7 +38,7 @@ export function paceHandshakes(server: Server): void {
 
 export class Handshakes {
   readonly #newest = new Set<Socket>();
-  readonly #inTurn = new Set<Socket>();
+  readonly #inRotation = new Set<Socket>();
   /** The sockets that are not read, in the order of their turns. */
   readonly #waiting = new Set<Socket>();
   /** The sockets that have done work in this turn of the event loop, and those that are stopped until it ends. */
@@ -57,12 +57,12 @@ export class Handshakes {
 
   /** Call this when the handshake computes its keys. */
   noteWork(socket: Socket): void {
-    if (this.#inTurn.delete(socket)) this.#addNewest(socket);
+    if (this.#inRotation.delete(socket)) this.#addNewest(socket);
     if (this.#worked.has(socket)) return;
     if (this.#worked.size === 0) afterTurn(() => this.#endTurn());
-    if (this.#worked.add(socket).size < handshakesPerTurn) return;
+    if (this.#worked.add(socket).size < handshakesPerIteration) return;
     this.#wasBusy = true;
-    for (const other of this.#newest.union(this.#inTurn).difference(this.#worked)) {
+    for (const other of this.#newest.union(this.#inRotation).difference(this.#worked)) {
       this.#stopped.add(other);
       if (!other.destroyed) setReading(other, false);
     }
@@ -75,12 +75,12 @@ export class Handshakes {
 
   #forget(socket: Socket): void {
     if ((this.#waiting.has(socket) || this.#stopped.has(socket)) && !socket.destroyed) setReading(socket, true);
-    for (const group of [this.#newest, this.#inTurn, this.#waiting, this.#stopped]) group.delete(socket);
+    for (const group of [this.#newest, this.#inRotation, this.#waiting, this.#stopped]) group.delete(socket);
   }
 
   /** Node does not report the reads of a handshake, so a timer has to count their bytes. */
   #closeOversized(): void {
-    const reading = [...this.#newest, ...this.#inTurn];
+    const reading = [...this.#newest, ...this.#inRotation];
     for (const socket of reading) if (socket.bytesRead > maxHandshakeBytes) socket.destroy();
     this.#isWatching = reading.length + this.#waiting.size > 0;
     if (this.#isWatching) systemClock.timer(rotationMs, () => this.#closeOversized());
@@ -105,11 +105,11 @@ export class Handshakes {
   }
 
   #rotate(): void {
-    const excess = this.#inTurn.size + this.#waiting.size - socketsPerRotation;
-    if (excess > 0 && !this.#wasBusy) this.#move(excess, this.#inTurn, this.#waiting);
+    const excess = this.#inRotation.size + this.#waiting.size - socketsPerRotation;
+    if (excess > 0 && !this.#wasBusy) this.#move(excess, this.#inRotation, this.#waiting);
     this.#wasBusy = false;
-    if (this.#worked.size < handshakesPerTurn)
-      this.#move(socketsPerRotation - this.#inTurn.size, this.#waiting, this.#inTurn);
+    if (this.#worked.size < handshakesPerIteration)
+      this.#move(socketsPerRotation - this.#inRotation.size, this.#waiting, this.#inRotation);
     this.#isRotating = this.#waiting.size > 0;
     if (this.#isRotating) systemClock.timer(rotationMs, () => this.#rotate());
   }

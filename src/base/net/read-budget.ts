@@ -30,7 +30,7 @@ export class ReadBudget {
   readonly #time: typeof threadTime;
   #socket: Socket | undefined;
   #team = unidentified;
-  #turn = -1;
+  #iteration = -1;
   #usedMs = 0;
   #hadStep = false;
   /** Whether the running request has used up a budget. Such requests share a turn's time, so that turns stay short. */
@@ -78,8 +78,8 @@ export class ReadBudget {
    * all time between two calls in a row is charged. That includes decryption, and promises that the input has resolved.
    */
   noteInput(): void {
-    const isInRow = ReadBudget.#latest === this && this.#turn === this.#time.turn();
-    if (this.#turn !== this.#time.turn()) this.#begin({ hadStep: false });
+    const isInRow = ReadBudget.#latest === this && this.#iteration === this.#time.iteration();
+    if (this.#iteration !== this.#time.iteration()) this.#begin({ hadStep: false });
     ReadBudget.#latest = this;
     const sinceMs = isInRow ? this.#chargedAtMs : undefined;
     this.#chargedAtMs = this.#time.chargeSince(this.#team, sinceMs);
@@ -102,7 +102,7 @@ export class ReadBudget {
   }
 
   #begin({ hadStep }: { readonly hadStep: boolean }): void {
-    this.#turn = this.#time.turn();
+    this.#iteration = this.#time.iteration();
     this.#usedMs = 0;
     this.#hadStep = hadStep;
   }

@@ -121,7 +121,7 @@ export class FairShares {
   tryTake(request: ShareRequest): boolean {
     const kind = this.#kindOf(request.bytes);
     const account = this.#open(kind, request);
-    const isNext = account.queue.length === 0 && this.#nextInTurn(kind) === undefined;
+    const isNext = account.queue.length === 0 && this.#nextToServe(kind) === undefined;
     const isTaken = isNext && request.bytes <= this.#freeBytes(kind) && this.#isWithinShare(kind, account, request);
     charge(kind, account, isTaken ? request.bytes : 0);
     return isTaken;
@@ -163,7 +163,7 @@ export class FairShares {
 
   #serveKind(kind: Kind): ShareRequest[] {
     const served: ShareRequest[] = [];
-    for (let account = this.#nextInTurn(kind); account !== undefined; account = this.#nextInTurn(kind)) {
+    for (let account = this.#nextToServe(kind); account !== undefined; account = this.#nextToServe(kind)) {
       const request = account.queue[0] as ShareRequest;
       // Stop here, so that a stream of smaller requests cannot starve this request.
       if (request.bytes > this.#freeBytes(kind)) break;
@@ -176,7 +176,7 @@ export class FairShares {
   }
 
   /** Returns the first waiting account whose next request is within the account's fairness limits. */
-  #nextInTurn(kind: Kind): Account | undefined {
+  #nextToServe(kind: Kind): Account | undefined {
     if (kind.waiting.size === 0) return undefined;
     return kind.waiting
       .values()

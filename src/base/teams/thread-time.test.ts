@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { Steps } from '../async/steps.ts';
 import { steadyClock, systemClock } from '../clock.ts';
@@ -20,27 +20,27 @@ function startThread() {
       return clock.nowMs;
     });
   /** Resolves with the longest turn of the event loop. Each turn also has `otherMs` of work that never pauses. */
-  const longestTurn = async (start: () => Promise<unknown>, otherMs = 0) => {
+  const longestIteration = async (start: () => Promise<unknown>, otherMs = 0) => {
     let [sinceMs, longestMs, isDone] = [clock.nowMs, 0, false];
     void start().then(() => {
       isDone = true;
     });
     for (; !isDone; sinceMs = clock.nowMs) {
-      await nextTurn();
+      await nextIteration();
       clock.nowMs += otherMs;
       longestMs = Math.max(longestMs, clock.nowMs - sinceMs);
     }
     return longestMs;
   };
-  return { clock, time: threadTimeOf(clock), work, longestTurn };
+  return { clock, time: threadTimeOf(clock), work, longestIteration };
 }
 
 const many = <T>(count: number, start: (at: number) => Promise<T>) =>
   Promise.all(Array.from({ length: count }, (_, at) => start(at)));
 
 test.for([1, 100])('a thousand short requests of %i teams do not add up to a long turn', async (teams) => {
-  const { work, longestTurn } = startThread();
-  expect(await longestTurn(() => many(1000, (at) => work(`team ${at % teams}`, 1, 2)))).toBeLessThanOrEqual(10);
+  const { work, longestIteration } = startThread();
+  expect(await longestIteration(() => many(1000, (at) => work(`team ${at % teams}`, 1, 2)))).toBeLessThanOrEqual(10);
 });
 
 test('teams get equal time, whatever the number of their requests and the length of their steps', async () => {
@@ -52,7 +52,7 @@ test('teams get equal time, whatever the number of their requests and the length
 test("a team's short work gets past its long work", async () => {
   const { clock, work } = startThread();
   const long = many(100, () => work('team', 10));
-  while (clock.nowMs < 300) await nextTurn();
+  while (clock.nowMs < 300) await nextIteration();
   const sinceMs = clock.nowMs;
   expect(Math.max(...(await many(20, () => work('team', 1)))) - sinceMs).toBeLessThan(40);
   await long;
@@ -68,16 +68,16 @@ test("a team's short work gets past its connections that wait for their budgets"
         clock.nowMs += 2;
       });
       await budget.renewal;
-      await nextTurn();
+      await nextIteration();
     }
   };
   const uploads = many(64, upload);
-  while (clock.nowMs < 300) await nextTurn();
+  while (clock.nowMs < 300) await nextIteration();
   const sinceMs = clock.nowMs;
   for (let request = 0; request < 5; request++) {
     await runForTeam('team', () => new Steps(clock).pause());
     await work('team', 1);
-    await nextTurn();
+    await nextIteration();
   }
   expect(clock.nowMs - sinceMs).toBeLessThan(100);
   await uploads;
@@ -89,42 +89,42 @@ test('eight uploads together take about a millisecond in each turn', async () =>
   const readRecord = () => {
     clock.nowMs += 0.1;
   };
-  const turnsMs: number[] = [];
-  for (let turn = 0; turn < 50; turn++) {
+  const iterationsMs: number[] = [];
+  for (let iteration = 0; iteration < 50; iteration++) {
     const sinceMs = clock.nowMs;
     for (const budget of budgets) while (budget.renewal === undefined) budget.spend(readRecord);
-    turnsMs.push(clock.nowMs - sinceMs);
-    await nextTurn();
+    iterationsMs.push(clock.nowMs - sinceMs);
+    await nextIteration();
   }
-  expect([Math.min(...turnsMs.slice(5)) > 0.9, Math.max(...turnsMs.slice(5)) < 1.5]).toEqual([true, true]);
+  expect([Math.min(...iterationsMs.slice(5)) > 0.9, Math.max(...iterationsMs.slice(5)) < 1.5]).toEqual([true, true]);
 });
 
 test('a job gets half of the time beside requests that never pause', async () => {
-  const { clock, work, longestTurn } = startThread();
-  await longestTurn(() => work(serverTeam, 500), 4);
+  const { clock, work, longestIteration } = startThread();
+  await longestIteration(() => work(serverTeam, 500), 4);
   expect(clock.nowMs).toBeLessThan(1050);
 });
 
 test("beside a job, a team's new work does not starve its waiting work", async () => {
   const { clock, work } = startThread();
   const sendRequests = async () => {
-    while (clock.nowMs < 2000) await nextTurn().then(() => work('team', 7));
+    while (clock.nowMs < 2000) await nextIteration().then(() => work('team', 7));
   };
   const others = Promise.all([work(serverTeam, 1000), sendRequests()]);
-  while (clock.nowMs < 200) await nextTurn();
+  while (clock.nowMs < 200) await nextIteration();
   await runForTeam('team', () => new Steps(clock).pause());
   expect(clock.nowMs).toBeLessThan(500);
   await others;
 });
 
 test('the requests of a team start one by one only while it uses much more than another', async () => {
-  const { clock, time, work, longestTurn } = startThread();
+  const { clock, time, work, longestIteration } = startThread();
   const request = () =>
     runForTeam('crowd', async () => {
       await time.waitToStart();
       clock.nowMs += 2;
     });
-  const burst = () => nextTurn().then(() => longestTurn(() => many(64, request)));
+  const burst = () => nextIteration().then(() => longestIteration(() => many(64, request)));
   expect([await burst(), await burst()]).toEqual([128, 128]);
   await Promise.all([work('quiet', 1), work('crowd', 200)]);
   expect(await burst()).toBe(2);
@@ -134,8 +134,8 @@ test('the requests of a team start one by one only while it uses much more than 
 test('work that needs many turns does not wait for a long step of a heavy team in each', async () => {
   const { clock, work } = startThread();
   const crowd = Promise.all([work('quiet', 1), work('crowd', 100, 20)]);
-  for (let turn = 0; turn < 64; turn++) {
-    await nextTurn();
+  for (let iteration = 0; iteration < 64; iteration++) {
+    await nextIteration();
     clock.nowMs += 0.5;
   }
   expect(clock.nowMs).toBeLessThan(150);
@@ -145,9 +145,9 @@ test('work that needs many turns does not wait for a long step of a heavy team i
 test('a team that seems to be alone does not take a long step before each waiting connection', async () => {
   const { clock, time, work } = startThread();
   const crowd = work('crowd', 100, 20);
-  for (let turn = 0; turn < 64; turn++) {
+  for (let iteration = 0; iteration < 64; iteration++) {
     time.noteConnection();
-    await nextTurn();
+    await nextIteration();
     clock.nowMs += 0.5;
   }
   expect(clock.nowMs).toBeLessThan(150);
@@ -155,8 +155,8 @@ test('a team that seems to be alone does not take a long step before each waitin
 });
 
 test('a team is charged for its work, and not for the time in which it waits', async () => {
-  const { time, work, longestTurn } = startThread();
-  await longestTurn(() => Promise.all([work('one', 30), work('other', 20, 2)]), 3);
+  const { time, work, longestIteration } = startThread();
+  await longestIteration(() => Promise.all([work('one', 30), work('other', 20, 2)]), 3);
   const used = new Map<string, number>();
   time.report((team, ms) => used.set(team, ms));
   expect(Object.fromEntries(used)).toEqual({ one: 30, other: 40 });

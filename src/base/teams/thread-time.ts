@@ -18,7 +18,7 @@ const maxStepsMs = 5;
 /** The ordinary allowance has room for a batch of small requests, which are cheaper if they run together. */
 const allowanceMs = { ordinary: 8, heavy: 0.5 };
 /** A turn that takes less time than this had nothing to do. */
-const idleTurnMs = 0.05;
+const idleIterationMs = 0.05;
 /** A team that has waited this long for a step gets the small allowance, or its new work could starve the old. */
 const overdueMs = 50;
 const halfLifeMs = 100;
@@ -77,9 +77,9 @@ class ThreadTime {
    */
   #restEndsAtMs = 0;
   #isResting = false;
-  #turnsSinceConnection = Number.POSITIVE_INFINITY;
-  #isTurnPlanned = false;
-  #turn = 0;
+  #iterationsSinceConnection = Number.POSITIVE_INFINITY;
+  #isIterationPlanned = false;
+  #iteration = 0;
   #agedAtMs = 0;
   #hasNewTeam = false;
   #heavyFromMs = Number.POSITIVE_INFINITY;
@@ -93,8 +93,8 @@ class ThreadTime {
   }
 
   /** Counts the turns of the event loop in which time was measured. A turn begins with its steps. */
-  turn(): number {
-    return this.#turn;
+  iteration(): number {
+    return this.#iteration;
   }
 
   /** Charges the time from now on to the current team. */
@@ -158,7 +158,7 @@ class ThreadTime {
    * tenant counts as heavy until a turn accepts none.
    */
   noteConnection(): void {
-    this.#turnsSinceConnection = 0;
+    this.#iterationsSinceConnection = 0;
   }
 
   /** Adds the time that a team has used in another thread to the next report. */
@@ -197,7 +197,7 @@ class ThreadTime {
   }
 
   #isHeavy({ team, recentMs } = this.#payer as Account): boolean {
-    return recentMs > (this.#turnsSinceConnection < 2 ? minHeavyMs : this.#heavyFromMs) && isTenant(team);
+    return recentMs > (this.#iterationsSinceConnection < 2 ? minHeavyMs : this.#heavyFromMs) && isTenant(team);
   }
 
   #wait(kind: Step['kind']): Promise<void> {
@@ -236,24 +236,24 @@ class ThreadTime {
       if (this.#isHeavy(step.account)) this.#restEndsAtMs = this.#nowMs + tookMs;
     }
     if (step !== undefined && this.hasWaiters && this.#nowMs < this.#stepsEndAtMs) this.#beginStep();
-    else this.#planTurn();
+    else this.#planIteration();
   }
 
-  #planTurn(): void {
-    if (this.#isTurnPlanned) return;
-    this.#isTurnPlanned = true;
+  #planIteration(): void {
+    if (this.#isIterationPlanned) return;
+    this.#isIterationPlanned = true;
     const plannedAtMs = this.#nowMs;
     afterTurn(() => {
       this.#settle();
-      this.#isTurnPlanned = false;
-      this.#turn += 1;
-      this.#turnsSinceConnection += 1;
+      this.#isIterationPlanned = false;
+      this.#iteration += 1;
+      this.#iterationsSinceConnection += 1;
       this.#usedAllowanceMs = 0;
       const restMs = this.#nowMs - plannedAtMs - this.#allowedMs;
       this.#allowedMs = 0;
       this.#stepsEndAtMs = this.#nowMs + Math.min(Math.max(stepMs, restMs), maxStepsMs);
       if (this.#hasNewTeam || this.#nowMs - this.#agedAtMs >= halfLifeMs) this.#age();
-      this.#isResting = this.#nowMs < this.#restEndsAtMs && this.#nowMs - plannedAtMs >= idleTurnMs;
+      this.#isResting = this.#nowMs < this.#restEndsAtMs && this.#nowMs - plannedAtMs >= idleIterationMs;
       if (this.hasWaiters) this.#beginStep();
     });
   }
@@ -261,7 +261,7 @@ class ThreadTime {
   #beginStep(): void {
     const account = this.#queue.values().reduce((least, each) => (each.recentMs < least.recentMs ? each : least));
     if (this.#isResting && this.#isHeavy(account)) {
-      this.#planTurn();
+      this.#planIteration();
       return;
     }
     const { short, long, urgent } = account.waiting;

@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { systemClock as clock } from '../../base/clock.ts';
 import { seededRandom } from '../../base/random.ts';
@@ -23,7 +23,7 @@ test('the blocks of a version that the view lacks wait for it once, and then get
   onTestFinished(() => search.mockRestore());
   const kv = new MemoryKv({ random: seededRandom(1) });
   const catchUp = vi.fn(async () => {
-    await nextTurn();
+    await nextIteration();
     await kv.commit({ put: [{ key: versionKey(bucket, name), value: versionCodec.encode(version) }] });
   });
   const view = { catchUp, nameOf: () => 'models' };

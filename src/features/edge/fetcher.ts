@@ -70,7 +70,7 @@ export class Fetcher {
   fromDiskBytes = 0;
   readonly #options: FetcherOptions;
   /** Teams take turns here, because the downloader serves in order. Small blocks do not wait for a large model. */
-  readonly #turns: Readonly<Record<'small' | 'large', TeamSemaphore>>;
+  readonly #permits: Readonly<Record<'small' | 'large', TeamSemaphore>>;
   /** Each team waits for its own permit, and then shares the transfer with the others. */
   readonly #fromSite: RunningFetches<Uint8Array | undefined>;
   readonly #transfers = new RunningFetches((block) => this.#transfer(block));
@@ -100,7 +100,7 @@ export class Fetcher {
       capacityOfTeam: Infinity,
       maxWaitersOfTeam: maxWaitingFetches,
     });
-    this.#turns = { small: fetchQueue('blocks from the upstream', 16 * MiB), large };
+    this.#permits = { small: fetchQueue('blocks from the upstream', 16 * MiB), large };
   }
 
   /**
@@ -189,7 +189,7 @@ export class Fetcher {
   async #fetchWithPermit(block: Wanted, options: CallOptions): Promise<Uint8Array | undefined> {
     const { name, bytes = maxManifestBytes } = block;
     const charged = Math.min(maxChargedBytes, Math.max(minChargedBytes, bytes));
-    using _ = await this.#turns[isSmall(block) ? 'small' : 'large'].acquire(charged, options);
+    using _ = await this.#permits[isSmall(block) ? 'small' : 'large'].acquire(charged, options);
     return this.cache.touch(name) ? undefined : await this.#transfers.join(block);
   }
 

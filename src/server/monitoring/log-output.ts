@@ -24,7 +24,7 @@ const smallRoomBytes = 32 * KiB;
 const sumPeriodMs = 10_000;
 /** A line of the audit log that has waited this long is reported. */
 const unreadMs = 10_000;
-const linesPerTurn = 512;
+const linesPerIteration = 512;
 
 type QueueName = AuditRoom | 'log' | 'notes';
 type Line = { readonly text: string; readonly bytes: number; readonly atMs: number; isSaved: boolean };
@@ -184,7 +184,7 @@ export class LogOutput implements AuditLog {
       this.#queues.delete(name);
       if (queue.lines.length > 0) this.#queues.set(name, queue);
       this.#release(name, queue, line);
-      if (++sent % linesPerTurn === 0) await new Promise<void>(afterTurn);
+      if (++sent % linesPerIteration === 0) await new Promise<void>(afterTurn);
     }
     this.#sending = undefined;
   }

@@ -2,7 +2,7 @@
 import { mkdtemp, open, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { delayedChannel } from '../../../test/support/delayed-channel.ts';
@@ -75,7 +75,7 @@ test.runIf(libc).each([1, 2, 3])('no byte is wrong and everything is released, w
       receive(readExtent({ span }).subarray(0, pick(random, [span.bytes, random.integer(span.bytes)])));
     const buffers = buffersOf(reader.pieces({ sendsFiles: random.integer(3) === 0 }), { sendFile });
     for (let next = await buffers.next(); !next.done; next = await buffers.next()) {
-      for (let turns = random.integer(4); turns > 0; turns--) await nextTurn();
+      for (let iterations = random.integer(4); iterations > 0; iterations--) await nextIteration();
       receive(next.value.bytes);
       next.value.release();
       const fate = random.integer(60);

@@ -50,7 +50,7 @@ export class Stamps {
   /** The latest attempt to raise the bound. It may have ended. */
   #raising: Promise<void> | undefined;
   #lastEvent = 0;
-  #turns = 0;
+  #iterations = 0;
 
   /** All new stamps are greater than `last`. Without `timer`, writes do not wait for each other in `reserve`. */
   constructor(clock: Dates, last = 0, nodeNumber = 0, timer?: Pick<Clock, 'timer'>) {
@@ -138,7 +138,7 @@ export class Stamps {
    * that concurrent ones get different records. Nodes take steps of different sizes, so that two do not keep colliding.
    */
   nextTurn(count: number): number {
-    return (this.nodeNumber + this.#turns++ * (2 * this.nodeNumber + 1)) % count;
+    return (this.nodeNumber + this.#iterations++ * (2 * this.nodeNumber + 1)) % count;
   }
 }
 

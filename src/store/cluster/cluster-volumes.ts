@@ -116,7 +116,7 @@ export class ClusterVolumes implements Duties {
     const { directory, membership } = this.#deps;
     if (directory.volume(entry.id) !== undefined) return true;
     if (membership.ownerOf(entry.id) !== undefined || membership.lease.problem !== undefined) return false;
-    return isUrl(entry.path) ? this.engines.isMyTurn(entry) : this.#isWithOwnDisks(entry);
+    return isUrl(entry.path) ? this.engines.mayOpen(entry) : this.#isWithOwnDisks(entry);
   }
 
   noteChecks(): void {

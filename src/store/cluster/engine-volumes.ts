@@ -33,7 +33,7 @@ export type Ownership = {
 /**
  * The following times are in lease durations. Each place in the opening order has this long before the next may try.
  */
-const turnLeases = 1;
+const leasesPerPlace = 1;
 /** All nodes beyond this place in the opening order share it. */
 const lastPlace = 3;
 /** An owner gives up a volume that it has not reached for this long. */
@@ -95,13 +95,13 @@ export class EngineVolumes {
   }
 
   /** Whether this node may try to open a volume that has no owner. */
-  isMyTurn({ id, state }: VolumeEntry): boolean {
+  mayOpen({ id, state }: VolumeEntry): boolean {
     const { membership, clock, leaseMs } = this.#deps;
     if (state === 'lost' || state === 'retired' || this.#granted.has(id)) return true;
-    if (clock.monotonicMs() - (this.#givenAtMs.get(id) ?? Number.NEGATIVE_INFINITY) < turnLeases * leaseMs)
+    if (clock.monotonicMs() - (this.#givenAtMs.get(id) ?? Number.NEGATIVE_INFINITY) < leasesPerPlace * leaseMs)
       return false;
     const place = this.#order.get(id)?.indexOf(membership.name) ?? -1;
-    return place >= 0 && this.#leasesOf(this.#unowned, id) >= Math.min(place, lastPlace) * turnLeases;
+    return place >= 0 && this.#leasesOf(this.#unowned, id) >= Math.min(place, lastPlace) * leasesPerPlace;
   }
 
   /** Call this whenever the heartbeats were read. */

@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
@@ -11,14 +11,14 @@ import type { Kv } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { joinCluster } from './join.ts';
 
-const turnsPerCall = 20;
+const iterationsPerCall = 20;
 
 /** A database behind a network. Calls that run at the same time are one round trip. */
 function distant(kv: Kv) {
   let [running, trips] = [0, 0];
   const travel = async <T>(call: () => Promise<T>) => {
     if (running++ === 0) trips += 1;
-    for (let turn = 0; turn < turnsPerCall; turn++) await nextTurn();
+    for (let iteration = 0; iteration < iterationsPerCall; iteration++) await nextIteration();
     return call().finally(() => {
       running -= 1;
     });

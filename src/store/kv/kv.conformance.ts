@@ -284,7 +284,7 @@ function concurrency(withKv: WithKv): void {
         if (!result.committed) return increment();
       };
       const client = async () => {
-        for (let turn = 0; turn < 10; turn++) await increment();
+        for (let round = 0; round < 10; round++) await increment();
       };
       await Promise.all(Array.from({ length: 8 }, client));
       expect(numberOf(await kv.get(key))).toBe(80);

@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { SimTime } from '../../../test/support/sim-clock.ts';
 import { utf8 } from '../../base/bytes.ts';
@@ -77,7 +77,7 @@ test('small reads use eight calls at a time, and aborted ones are not sent', asy
   const numbers = Array.from({ length: 40 }, (_, at) => at);
   const reads = numbers.map((number) => grouped.read(number, {}));
   await expect(grouped.read(-1, { signal: AbortSignal.abort() })).rejects.toMatchObject({ code: 'request.aborted' });
-  await nextTurn();
+  await nextIteration();
   expect(sent).toHaveLength(16);
   answer.resolve();
   expect([await Promise.all(reads), sent]).toEqual([numbers, numbers]);

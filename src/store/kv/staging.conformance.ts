@@ -21,7 +21,7 @@ export function stagingConformance(name: string, open: () => Promise<StagingKv>,
   };
   describe(`${name}: staging`, () => {
     batches(withKv);
-    turns(withKv);
+    serialization(withKv);
     replays(withKv, open);
     snapshots(withKv);
     restores(withKv, open);
@@ -89,8 +89,8 @@ function batches(withKv: WithKv): void {
     'reads return the last accepted value before, during and after a staged batch',
     withKv(async (kv) => {
       const read = async () => (await kv.get(utf8('a')))?.value;
-      for (let turn = 0; turn < 3; turn++) {
-        const [old, unborn, fresh] = [`old ${turn}`, `unborn ${turn}`, `fresh ${turn}`];
+      for (let round = 0; round < 3; round++) {
+        const [old, unborn, fresh] = [`old ${round}`, `unborn ${round}`, `fresh ${round}`];
         await kv.commit({ put: [put('a', old)] });
         expect(await read()).toEqual(utf8(old));
         const discarded = await kv.stage([{ put: [put('a', unborn)] }]);
@@ -120,7 +120,7 @@ function batches(withKv: WithKv): void {
   );
 }
 
-function turns(withKv: WithKv): void {
+function serialization(withKv: WithKv): void {
   test(
     'stages one batch at a time: the next one waits and then sees its effects',
     withKv(async (kv) => {

@@ -185,12 +185,14 @@ async function searchCatalog(storage: Storage, job: JobControl & ScrubScope): Pr
   }
   const usages = await Promise.all(registry.answering().map((volume) => usageOf(storage, volume, job)));
   const shares = usages.reduce((sum, { blocks }) => sum + blocks, 0) > maxCopiesPerSearch ? sharesOfSearch : 1;
-  const turn = Math.max(0, ...registry.holding().map(({ entry }) => entry.scrubs ?? 0)) % shares;
+  const dueShare = Math.max(0, ...registry.holding().map(({ entry }) => entry.scrubs ?? 0)) % shares;
   const includes: ComparisonScope['includes'] = (layout, partition) =>
-    partition % shares === turn &&
+    partition % shares === dueShare &&
     (!isScheduled || isInEngines(copysetOfPartition(layout, partition))) &&
     !holdersOfPartition(layout, partition).some((id) => registry.isSilent(id));
-  const position = isScheduled ? new SearchPosition(storage.repair, { job: 'scrub-search', facts: [turn] }) : undefined;
+  const position = isScheduled
+    ? new SearchPosition(storage.repair, { job: 'scrub-search', facts: [dueShare] })
+    : undefined;
   await enqueueLost(storage, { signal: job.signal, includes, position });
 }
 

@@ -13,7 +13,7 @@ import { chunkBytes } from '../volume/stored-form.ts';
 import type { ReadContext } from './cached-copies.ts';
 import type { Fragment } from './coded/codec.ts';
 import { fragmentBytes, indexesBetween, parityBytes, usualBlockBytes } from './coded/fragments.ts';
-import { bytesPerTurn, computeFragments, inTurns, letOthersRun } from './coded/kernel.ts';
+import { bytesPerSlice, computeFragments, letOthersRun, runInSlices } from './coded/kernel.ts';
 import type { StoredAt } from './core/listed-block.ts';
 import { type ReadRequest, readCopies } from './read-copies.ts';
 import { tryVolume } from './volume-registry.ts';
@@ -90,7 +90,7 @@ export async function decodeByChunk(
 
 async function decodeChunks(code: ErasureCode, blockBytes: number, sources: readonly Source[], call: CallOptions) {
   const data = indexesBetween(0, code.data).map((index) => Buffer.alloc(fragmentBytes(code, blockBytes, index)));
-  const chunksPerTurn = Math.ceil(bytesPerTurn / (code.data * chunkBytes));
+  const chunksPerSlice = Math.ceil(bytesPerSlice / (code.data * chunkBytes));
   for (const number of chunkNumbers(parityBytes(code, blockBytes))) {
     const outputs = new Map(data.map((fragment, index) => [index, chunkOf(fragment, number)]));
     const known = new Map<number, readonly Uint8Array[]>();
@@ -102,8 +102,8 @@ async function decodeChunks(code: ErasureCode, blockBytes: number, sources: read
       outputs.get(index)?.set(bytes);
     }
     if (known.size < code.data) return undefined;
-    await inTurns(computeFragments(known, new Map([...outputs].filter(([index]) => !known.has(index)))), call);
-    if ((number + 1) % chunksPerTurn === 0) await letOthersRun(call);
+    await runInSlices(computeFragments(known, new Map([...outputs].filter(([index]) => !known.has(index)))), call);
+    if ((number + 1) % chunksPerSlice === 0) await letOthersRun(call);
   }
   return data;
 }

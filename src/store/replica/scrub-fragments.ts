@@ -28,8 +28,8 @@ export function isDueForFullCheck(
 ): boolean {
   if (layout.coded === undefined || share === undefined) return false;
   // Byte 10 of the name is independent of the partition and of the order of the fragments.
-  const turn = Number.parseInt(address.name.slice(20, 22), 16) % scrubsPerFullCheck;
-  if (share !== 'all' && share % scrubsPerFullCheck !== turn) return false;
+  const dueShare = Number.parseInt(address.name.slice(20, 22), 16) % scrubsPerFullCheck;
+  if (share !== 'all' && share % scrubsPerFullCheck !== dueShare) return false;
   // The fragment of a moving slot may be nowhere yet, so the first slot that is settled and available stands in.
   const first = wanted(layout, address.name).find(
     (slot) => slot.earlier.length === 0 && slot.volume !== undefined && registry.isAvailable(slot.volume),

@@ -115,12 +115,12 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
     test('an aborted put never stores reused memory, and lets go of it in the end', async () => {
       const memory = new BlockMemory({ budgetBytes: 2 ** 24, poisons: true });
       const blocks = [0, 1, 2, 3].map((number) => blockOf(number, 300_000));
-      for (const [turns, block] of blocks.entries()) {
-        const bytes = memory.take(block.payloadBytes, { leadBytes: 192 * turns });
+      for (const [iterations, block] of blocks.entries()) {
+        const bytes = memory.take(block.payloadBytes, { leadBytes: 192 * iterations });
         copyInto(bytes, block.payload[0] as Uint8Array);
         const caller = new AbortController();
         const put = Promise.allSettled([volume.put({ ...block, payload: [bytes] }, { signal: caller.signal })]);
-        for (let turn = 0; turn < turns; turn++) await new Promise<void>(afterTurn);
+        for (let iteration = 0; iteration < iterations; iteration++) await new Promise<void>(afterTurn);
         caller.abort();
         await put;
         give(bytes);
@@ -268,10 +268,10 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
       });
 
       test('stat with `keep` never reports a block that a running delete removes', async () => {
-        for (const turns of [0, 1, 2, 5]) {
+        for (const iterations of [0, 1, 2, 5]) {
           await volume.put(block);
           const deleting = volume.delete(address, { token: await volume.deleteToken() });
-          for (let turn = 0; turn < turns; turn++) await new Promise<void>(afterTurn);
+          for (let iteration = 0; iteration < iterations; iteration++) await new Promise<void>(afterTurn);
           const kept = await volume.stat(address, { keep: true });
           expect(await deleting).toBe(kept === undefined);
           expect(await volume.stat(address)).toEqual(kept);

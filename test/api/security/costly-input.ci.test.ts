@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { existsSync, readFileSync } from 'node:fs';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { duplexPair } from 'node:stream';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { listen, stopListening } from '../../../src/base/net/http-listener.ts';
@@ -38,15 +38,15 @@ function open(port: number): Socket {
 }
 
 /** Sends the flood, and checks how much of it this thread reads in each turn. */
-async function expectShortTurns(socket: Socket, { bulk, flood }: { bulk: Buffer; flood: Buffer }): Promise<void> {
+async function expectShortIterations(socket: Socket, { bulk, flood }: { bulk: Buffer; flood: Buffer }): Promise<void> {
   // Cheap bytes come first, because the kernel's buffers begin too small to hold a flood.
   const goal = readBytes() + bulk.length;
   await new Promise((resolve) => socket.write(bulk, resolve));
-  while (readBytes() < goal) await nextTurn();
+  while (readBytes() < goal) await nextIteration();
   socket.write(flood);
   const first = readBytes();
   for (let before = first; before - first < MiB;) {
-    await nextTurn();
+    await nextIteration();
     const after = readBytes();
     expect(after - before).toBeLessThan(768 * KiB);
     expect(socket.destroyed).toBe(false);
@@ -122,7 +122,7 @@ describe.runIf(existsSync(statistics))('one turn reads little', () => {
       const socket = open(s3Api.server.address.port);
       socket.write(unsignedHead('transfer-encoding: chunked'));
       await once(socket, 'data');
-      await expectShortTurns(socket, tinyChunks);
+      await expectShortIterations(socket, tinyChunks);
     });
 
     test.each([
@@ -141,7 +141,7 @@ describe.runIf(existsSync(statistics))('one turn reads little', () => {
       const socket = open(s3Api.server.address.port);
       socket.write(signedHead(s3Api, { payload, headers: [...headers, ['expect', '100-continue']] }));
       expect(String(await once(socket, 'data'))).toContain('100 Continue');
-      await expectShortTurns(socket, tinyChunks);
+      await expectShortIterations(socket, tinyChunks);
     });
 
     test.each([
@@ -152,7 +152,7 @@ describe.runIf(existsSync(statistics))('one turn reads little', () => {
       const { socket, records } = await openRefusedTls(s3Api.server.address.port);
       const repeat = (length: number, make: () => Buffer) => Buffer.concat(Array.from({ length }, make));
       const bulk = repeat(bulkBytes / (16 * KiB), () => records.data('x'.repeat(16 * KiB)));
-      await expectShortTurns(socket, { bulk, flood: repeat(48_000, () => next(records)) });
+      await expectShortIterations(socket, { bulk, flood: repeat(48_000, () => next(records)) });
     });
   });
 
@@ -162,6 +162,6 @@ describe.runIf(existsSync(statistics))('one turn reads little', () => {
     const socket = open((server.address() as AddressInfo).port);
     socket.write(unsignedHead('transfer-encoding: chunked'));
     await once(socket, 'data');
-    await expectShortTurns(socket, tinyChunks);
+    await expectShortIterations(socket, tinyChunks);
   });
 });

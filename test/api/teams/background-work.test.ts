@@ -91,17 +91,17 @@ test.each(['a/', '*/'])('a pass over 100 rules with 240 times %s pauses, and rea
   const checkpointRules = Array.from({ length: 100 }, (_, at) => ({ pattern: `${at}/${folder.repeat(240)}` }));
   await changeBucket(context.kv, 'deep', (bucket) => ({ ...bucket, checkpointRules }));
   // Each read takes a millisecond on this clock.
-  const reads = { all: 0, inTurn: 0, mostInTurn: 0 };
+  const reads = { all: 0, inIteration: 0, mostInIteration: 0 };
   const range: Kv['range'] = (query) => {
-    if (reads.inTurn++ === 0) setImmediate(() => Object.assign(reads, { inTurn: 0 }));
+    if (reads.inIteration++ === 0) setImmediate(() => Object.assign(reads, { inIteration: 0 }));
     reads.all += 1;
-    reads.mostInTurn = Math.max(reads.mostInTurn, reads.inTurn);
+    reads.mostInIteration = Math.max(reads.mostInIteration, reads.inIteration);
     return context.kv.range(query);
   };
   const kv = { ...withCommit(context.kv, (commit) => context.kv.commit(commit)), range };
   await checkpointPassesOf({ ...context, kv, clock: { ...systemClock, monotonicMs: () => reads.all } }).round();
   expect(reads.all).toBeLessThan(210);
-  expect(reads.mostInTurn).toBeLessThan(30);
+  expect(reads.mostInIteration).toBeLessThan(30);
 });
 
 const notifications = [{ id: 'all', webhook: 'hook', arn: '', events: ['s3:ObjectCreated:*'] }];

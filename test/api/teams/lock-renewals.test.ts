@@ -1,5 +1,5 @@
 /** The job that ends locks does not wait behind a team's work, so the team's renewals must not either. */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { Steps } from '../../../src/base/async/steps.ts';
 import { runForTeam } from '../../../src/base/teams/current-team.ts';
@@ -13,7 +13,7 @@ function withSlowCommits(inner: Kv) {
   const queue = new CommitQueue({
     limits: { maxQueuedCommits: 1000, maxQueuedBytes: MiB, maxBatchCommits: 1, maxBatchBytes: MiB },
     run: (commits) => Promise.all(commits.map((commit) => inner.commit(commit))),
-    gather: () => nextTurn(),
+    gather: () => nextIteration(),
   });
   const kv = withCommit(inner, (commit) => queue.submit(commit));
   return { kv, work: (): Promise<unknown> => kv.commit({}) };

@@ -16,15 +16,15 @@ export function faultDrills(): Drill[] {
       const deployment: DeploymentPlan = deployments[kind];
       const { variants = [''], needsRealProcesses } = fault;
       const steps = circumstancesOf(fault, deployment, at === 0).map(
-        (circumstances, turn) => ({ kind: 'fault', name, variant: inTurn(variants, turn), ...circumstances }) as const,
+        (circumstances, round) => ({ kind: 'fault', name, variant: cycle(variants, round), ...circumstances }) as const,
       );
       return planDrill({ name: `${name}: ${kind}`, deployment, steps, needsRealProcesses });
     }),
   );
 }
 
-function inTurn<Card>(cards: readonly Card[], turn: number): Card {
-  return cards[turn % cards.length] as Card;
+function cycle<Card>(cards: readonly Card[], round: number): Card {
+  return cards[round % cards.length] as Card;
 }
 
 /**
@@ -38,21 +38,21 @@ function circumstancesOf(fault: Fault, deployment: DeploymentPlan, isFirst: bool
   // To the edge, all deployments look alike.
   const places = placesIn(deployment, fault.places).filter((place) => place !== 'edge' || (isFirst && !isCluster));
   const ofNodes = places.filter((place) => anyNodes.includes(place) && (place !== 'any node' || places.length === 1));
-  const at = (turn: number): Circumstances => (ofNodes.length === 0 ? {} : { place: inTurn(ofNodes, turn) });
+  const at = (round: number): Circumstances => (ofNodes.length === 0 ? {} : { place: cycle(ofNodes, round) });
 
   const steps: Circumstances[] = [];
-  const turns = Math.max(ofNodes.length, isFirst || fault.places === undefined ? variants.length : 1);
-  for (let turn = 0; turn < turns; turn++) {
-    const course = isCluster && turn === 0 && ({ course: 'with a second failure' } as const);
-    steps.push({ ...at(turn), ...course, ...(isSudden && { moment: 'requests' }) });
+  const rounds = Math.max(ofNodes.length, isFirst || fault.places === undefined ? variants.length : 1);
+  for (let round = 0; round < rounds; round++) {
+    const course = isCluster && round === 0 && ({ course: 'with a second failure' } as const);
+    steps.push({ ...at(round), ...course, ...(isSudden && { moment: 'requests' }) });
   }
   for (const place of places) if (!anyNodes.includes(place)) steps.push({ place });
   if (isSudden) {
     const dealt = isFirst ? (Object.keys(moments) as Moment[]) : (['restart'] as const);
-    for (const [turn, moment] of dealt.entries()) steps.push({ ...at(turn), moment, course: 'brief' });
+    for (const [round, moment] of dealt.entries()) steps.push({ ...at(round), moment, course: 'brief' });
   }
   for (const place of isOutage && isGroup ? placesIn(deployment, ['home', 'standby']) : [])
-    steps.push({ place, variant: inTurn(variants, 0), course: 'advised' });
+    steps.push({ place, variant: cycle(variants, 0), course: 'advised' });
   // An operator who comes early gets other advice than one who comes after the repair.
   if (remedies > 0) steps.push({ ...at(0), course: 'brief' });
   for (let remedy = 1; remedy < remedies; remedy++) steps.push({ ...at(remedy), remedy });

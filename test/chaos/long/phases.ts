@@ -130,14 +130,14 @@ async function repeatSteps(world: World, recorder: Recorder): Promise<void> {
   const meanwhile = () => sleep(Math.max(5_000, (periodMinutes * minuteMs) / 4));
   const untilMinute = (minute: number) => sleep(Math.max(0, minute - recorder.minute) * minuteMs);
   await meanwhile();
-  for (let turn = 0; recorder.minute < minutes - periodMinutes; turn++) {
-    const { name, seed } = plan.steps[turn % plan.steps.length] as Step;
+  for (let round = 0; recorder.minute < minutes - periodMinutes; round++) {
+    const { name, seed } = plan.steps[round % plan.steps.length] as Step;
     const from = recorder.minute;
     // The slowest step is not repeated if its recovery would last beyond the end of the load.
-    if (name === slowestMishap && turn >= plan.steps.length && from > minutes - refillMinutes) continue;
+    if (name === slowestMishap && round >= plan.steps.length && from > minutes - refillMinutes) continue;
     timeline.say(`Minute ${from.toFixed(1)}: ${name}.`);
     await survive(world, `The step "${name}"`, 15, async () =>
-      timeline.count(`step: ${name}`, await mishaps[name]?.(world, seededRandom(seed + turn), meanwhile)),
+      timeline.count(`step: ${name}`, await mishaps[name]?.(world, seededRandom(seed + round), meanwhile)),
     );
     await recoverUnderLoad(world);
     faults.push({ from, to: recorder.minute });

@@ -84,8 +84,8 @@ test.skipIf(process.platform !== 'linux')('every server gets every workload in e
     ...['PUT 2', 'PUT 2', 'GET 2', 'GET 2'],
   ]);
   expect(samples.every(({ outcome }) => outcome.requests > 0 && outcome.wrongLength === 0)).toBe(true);
-  const turns = asked.filter((line, at) => line !== asked[at - 1]);
-  expect(turns).toEqual([
+  const order = asked.filter((line, at) => line !== asked[at - 1]);
+  expect(order).toEqual([
     ...['other PUT', 'one PUT', 'other GET', 'one GET'],
     ...['one PUT', 'other PUT', 'one GET', 'other GET'],
   ]);

@@ -55,21 +55,21 @@ export class Load {
     const done = new AbortController();
     const phase = this.#phases++;
     const kept = [...this.objects].filter(([path]) => path.startsWith(`${edgeReader.bucket}/`));
-    const run = async (route: Route, step: (send: Send, turn: number) => Promise<void>) => {
+    const run = async (route: Route, step: (send: Send, round: number) => Promise<void>) => {
       using cleanup = new DisposableStack();
       const clients = route.members.map((member) => cleanup.use(this.#installation.client(member)));
       const send = sender(clients, route, counts);
       try {
-        for (let turn = 0; !done.signal.aborted; turn++, await wait(pauseMs)) await step(send, turn);
+        for (let round = 0; !done.signal.aborted; round++, await wait(pauseMs)) await step(send, round);
       } catch (error) {
         counts.failures.push(`${route.bucket} at ${route.members.join(', ')}: ${(error as Error).message}`);
       }
     };
     const running = writers.map((route, at) =>
-      run(route, (send, turn) => this.#write(send, `${route.bucket}/${phase}-${at}`, turn)),
+      run(route, (send, round) => this.#write(send, `${route.bucket}/${phase}-${at}`, round)),
     );
     if (kept.length > 0)
-      running.push(run(edgeReader, (send, turn) => read(send, present(kept[turn % kept.length], 'an object'))));
+      running.push(run(edgeReader, (send, round) => read(send, present(kept[round % kept.length], 'an object'))));
     try {
       await work();
       const enough = counts.requests + finalRequests;
@@ -82,15 +82,15 @@ export class Load {
   }
 
   /** Every four calls write one permanent object, and then create, overwrite and delete a temporary one. */
-  async #write(send: Send, prefix: string, turn: number): Promise<void> {
-    const path = `${prefix}/${Math.floor(turn / 4)}${turn % 4 === 0 ? '' : '-scratch'}`;
+  async #write(send: Send, prefix: string, round: number): Promise<void> {
+    const path = `${prefix}/${Math.floor(round / 4)}${round % 4 === 0 ? '' : '-scratch'}`;
     const [bucket, key] = split(path);
-    if (turn % 4 === 3) {
+    if (round % 4 === 3) {
       await send((client) => client.delete(bucket, key));
       this.objects.delete(path);
     } else {
-      const isLarge = turn % 100 === 4;
-      const body = randomBytes(isLarge ? 6 * MiB : turn % 5 === 0 ? 300_000 : 10_000);
+      const isLarge = round % 100 === 4;
+      const body = randomBytes(isLarge ? 6 * MiB : round % 5 === 0 ? 300_000 : 10_000);
       const parts = [body.subarray(0, 5 * MiB), body.subarray(5 * MiB)];
       await send<unknown>((client) => (isLarge ? client.putParts(bucket, key, parts) : client.put(bucket, key, body)));
       this.objects.set(path, sha256Hex(body));

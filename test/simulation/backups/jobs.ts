@@ -131,8 +131,8 @@ export class Jobs {
   #carrier(job: Job, crash: () => void): Carrier {
     const random = this.#random;
     const happens = (rate: number) => this.hasFaults && random.float() < rate;
-    const turns = new Set<string>();
-    let previousTurn = '';
+    const phases = new Set<string>();
+    let previousPhase = '';
     const wait = (pauseRate: number) => {
       if (!happens(pauseRate)) return sleep(random.float());
       this.tally.happened('pause', '');
@@ -150,12 +150,12 @@ export class Jobs {
       };
       if (job.kind === 'backup' && verb === 'delete')
         this.violations.push(new Violation(`${job.name} deletes ${name}`));
-      const turn = verb === 'put' && name.endsWith('.2') ? `${step}.2` : step;
-      const names = turns.has(turn) ? [turn, `${turn} again`] : [turn];
-      const isNew = turn !== previousTurn || name.startsWith('packs/');
+      const phase = verb === 'put' && name.endsWith('.2') ? `${step}.2` : step;
+      const names = phases.has(phase) ? [phase, `${phase} again`] : [phase];
+      const isNew = phase !== previousPhase || name.startsWith('packs/');
       const isSlow = isNew && names.some((each) => this.#slowSteps.includes(each));
-      turns.add(turn);
-      previousTurn = turn;
+      phases.add(phase);
+      previousPhase = phase;
       await wait(isSlow ? 0.7 : anyPauseRate);
       this.ledger.sent(job, call);
       if (happens(this.#faultRate * (isChange ? 10 : 1))) {

@@ -2,11 +2,11 @@
  * A virtual clock: hours of retries and timeouts take no time and always happen in the same order. Time advances only
  * when everything else is waiting.
  */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { type CallOptions, raceAbort } from '../../../src/base/async/abort.ts';
 import type { Clock } from '../../../src/base/clock.ts';
 
-const turnsToPass = 20;
+const iterationsToPass = 20;
 
 type Timer = { readonly atMs: number; readonly number: number; readonly fire: () => void };
 
@@ -47,18 +47,18 @@ export class VirtualTime {
 
   /** Everything that needs no time happens; then the next one who sleeps wakes up. False when nobody sleeps. */
   async step(): Promise<boolean> {
-    await nextTurn();
+    await nextIteration();
     const next = this.#timers.shift();
     if (next === undefined) return false;
     this.nowMs = Math.max(this.nowMs, next.atMs);
     next.fire();
-    await nextTurn();
+    await nextIteration();
     return true;
   }
 
   /** Everything that needs no time happens. */
   async pass(): Promise<void> {
-    for (let turns = 0; turns < turnsToPass; turns++) await nextTurn();
+    for (let iterations = 0; iterations < iterationsToPass; iterations++) await nextIteration();
   }
 
   /** Steps until `promise` settles; fails when it cannot, or takes longer than `ms`. */
@@ -70,7 +70,7 @@ export class VirtualTime {
     promise.then(settle, settle);
     const endMs = this.nowMs + ms;
     for (;;) {
-      await nextTurn();
+      await nextIteration();
       if (isSettled) return promise;
       const stepped = await this.step();
       if (isSettled) return promise;

@@ -61,7 +61,7 @@ export class Network {
   readonly #random: Random;
   readonly #sites: ReadonlyMap<string, SimSite>;
   readonly #clock: Clock;
-  readonly #turn = new Semaphore('the shared link', 1, Number.POSITIVE_INFINITY);
+  readonly #mutex = new Semaphore('the shared link', 1, Number.POSITIVE_INFINITY);
 
   /** `clock` must outlive the sites, because a request can outlive its sender. */
   constructor(random: Random, sites: ReadonlyMap<string, SimSite>, clock: Clock) {
@@ -125,7 +125,7 @@ export class Network {
       if (call.isForBlocks && Number.isFinite(this.bytesPerSecond))
         await clock.sleep((1000 * blockBytesOf(next.value)) / this.bytesPerSecond, { signal });
       const sharedMs = call.isForBlocks ? (1000 * blockBytesOf(next.value)) / this.sharedBytesPerSecond : 0;
-      if (sharedMs > 0) await this.#turn.use(1, () => this.#clock.sleep(sharedMs, { signal }), { signal });
+      if (sharedMs > 0) await this.#mutex.use(1, () => this.#clock.sleep(sharedMs, { signal }), { signal });
       await travel('answer');
       if (next.value.byteLength > 0) yield call.isForBlocks ? this.#carryBlocks(next.value) : next.value;
     }

@@ -43,7 +43,7 @@ export function testConsistency({ usesTls, threads }: { readonly usesTls: boolea
 }
 
 const content = Buffer.from('weights');
-const nodeAt = (turn: number) => site.nodes[turn % site.nodes.length] as DevNode;
+const nodeAt = (index: number) => site.nodes[index % site.nodes.length] as DevNode;
 
 async function statusesOf(clients: readonly S3Client[], target: string): Promise<number[]> {
   // Several connections per node reach all of its threads.
@@ -79,21 +79,21 @@ async function continuesUpload(): Promise<void> {
 
 async function recreatesBucket(): Promise<void> {
   const clients = site.nodes.map(({ s3 }) => s3);
-  for (let turn = 0; turn < 3; turn++) {
-    const key = `life-${turn}`;
-    await nodeAt(turn).s3.createBucket('again');
-    await nodeAt(turn + 1).s3.put('again', key, content);
+  for (let index = 0; index < 3; index++) {
+    const key = `life-${index}`;
+    await nodeAt(index).s3.createBucket('again');
+    await nodeAt(index + 1).s3.put('again', key, content);
     expect(await statusesOf(clients, `/again/${key}`)).toEqual([200]);
     for (const client of clients) expect(await client.list('again')).toMatchObject([{ key }]);
-    await nodeAt(turn).s3.delete('again', key);
-    expect(await nodeAt(turn + 2).s3.ask({ method: 'DELETE', target: '/again' })).toMatchObject({ status: 204 });
-    if (turn === 1) expect(await statusesOf(clients, '/again?list-type=2')).toEqual([404]);
+    await nodeAt(index).s3.delete('again', key);
+    expect(await nodeAt(index + 2).s3.ask({ method: 'DELETE', target: '/again' })).toMatchObject({ status: 204 });
+    if (index === 1) expect(await statusesOf(clients, '/again?list-type=2')).toEqual([404]);
   }
 }
 
 async function locksAndEncrypts(): Promise<void> {
-  const set = async (turn: number, target: string, document: string) => {
-    const answer = await nodeAt(turn).s3.ask({ method: 'PUT', target, body: Buffer.from(document) });
+  const set = async (index: number, target: string, document: string) => {
+    const answer = await nodeAt(index).s3.ask({ method: 'PUT', target, body: Buffer.from(document) });
     expect(answer.status).toBe(200);
   };
   const element = (path: string, text: string) =>
@@ -132,8 +132,8 @@ async function hasOneWinner(): Promise<void> {
   const rounds = 5;
   let condition: readonly [string, string] = ['if-none-match', '*'];
   for (let round = 0; round < rounds; round++) {
-    const write = (_: unknown, turn: number) =>
-      nodeAt(turn).s3.ask({ method: 'PUT', target: '/races/key', body: randomBytes(100), headers: [condition] });
+    const write = (_: unknown, index: number) =>
+      nodeAt(index).s3.ask({ method: 'PUT', target: '/races/key', body: randomBytes(100), headers: [condition] });
     const answers = await Promise.all(Array.from({ length: 9 }, write));
     const winners = answers.filter(({ status }) => status !== 412 && status !== 409);
     expect(winners).toMatchObject([{ status: 200 }]);
@@ -147,8 +147,8 @@ async function sharesQuota(): Promise<void> {
   await nodeAt(0).s3.createBucket('limited');
   for (const { s3 } of site.nodes) await s3.list('limited');
   await nodeAt(1).admin.setQuota({ bucket: 'limited', bytes: 9_000 });
-  const write = (_: unknown, turn: number) =>
-    nodeAt(turn).s3.ask({ method: 'PUT', target: `/limited/${turn}`, body: randomBytes(2_000) });
+  const write = (_: unknown, index: number) =>
+    nodeAt(index).s3.ask({ method: 'PUT', target: `/limited/${index}`, body: randomBytes(2_000) });
   const answers = await Promise.all(Array.from({ length: 12 }, write));
   const codes = answers.map(({ body }) => findText(body.toString(), 'Code') ?? 'stored').toSorted();
   expect(codes).toEqual([...Array(8).fill('QuotaExceeded'), ...Array(4).fill('stored')]);
@@ -180,9 +180,9 @@ async function changesAccess(): Promise<void> {
     [({ admin }) => admin.setKey({ accessKeyId, enabled: true }), 200],
     [({ admin }) => admin.removeKey({ accessKeyId }), 403],
   ];
-  for (const [turn, [change, status]] of changes.entries()) {
-    await change(nodeAt(turn));
-    expect(await statusesOf(clients, '/guarded/a'), `change ${turn}`).toEqual([status]);
+  for (const [index, [change, status]] of changes.entries()) {
+    await change(nodeAt(index));
+    expect(await statusesOf(clients, '/guarded/a'), `change ${index}`).toEqual([status]);
   }
 }
 

@@ -67,7 +67,7 @@ export class HangingStore {
     this.volume.hang();
     const [puts, gets, threads] = await Promise.all([
       this.#clients(2, until, () => this.objects.put(1, 100_000)),
-      this.#clients(2, until, (turn) => this.objects.read(before[turn % before.length] as string)),
+      this.#clients(2, until, (round) => this.objects.read(before[round % before.length] as string)),
       maxHeld(this.objects.dev, until),
     ]);
     this.volume.goOn();
@@ -92,12 +92,12 @@ export class HangingStore {
     await this.volume[Symbol.asyncDispose]();
   }
 
-  async #clients(count: number, until: number, request: (turn: number) => Promise<void>): Promise<number[]> {
+  async #clients(count: number, until: number, request: (round: number) => Promise<void>): Promise<number[]> {
     const waits: number[] = [];
     const client = async (number: number) => {
-      for (let turn = number; performance.now() < until; turn += count) {
+      for (let round = number; performance.now() < until; round += count) {
         const startedMs = performance.now();
-        await request(turn);
+        await request(round);
         waits.push(performance.now() - startedMs);
         await sleep(20);
       }

@@ -1,6 +1,6 @@
 /** Many clients collide on a few objects of one server, in buckets with random settings. */
 
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
 import { type Kv, withCommit } from '../../../src/store/kv/kv.ts';
@@ -15,7 +15,7 @@ import { RecordedClients, recordedBuckets } from './recorded-clients.ts';
 function slowCatalog(random: Random): Kv {
   const kv = new MemoryKv({ random });
   return withCommit(kv, async (commit, options) => {
-    for (let turns = random.integer(8); turns > 0; turns--) await nextTurn();
+    for (let iterations = random.integer(8); iterations > 0; iterations--) await nextIteration();
     return await kv.commit(commit, options);
   });
 }

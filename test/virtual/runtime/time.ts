@@ -7,7 +7,7 @@ import { after, current, nowMs, type ScheduledEvent } from '../scheduler.ts';
 /** Every simulation begins at noon on a Monday. */
 const beginningMs = Date.UTC(2027, 0, 4, 12);
 /** A turn of the event loop takes some time, or a program that polls in each turn would stop the clocks. */
-const turnMs = 0.01;
+const iterationMs = 0.01;
 
 type Callback = (...args: unknown[]) => void;
 type WaitOptions = { readonly signal?: AbortSignal };
@@ -72,7 +72,7 @@ function wait<T>(ms: number, value: T, { signal }: WaitOptions = {}): Promise<T>
 
 const promises = {
   setTimeout: (ms?: number, value?: unknown, options?: WaitOptions) => wait(delayOf(ms), value, options),
-  setImmediate: (value?: unknown, options?: WaitOptions) => wait(turnMs, value, options),
+  setImmediate: (value?: unknown, options?: WaitOptions) => wait(iterationMs, value, options),
   async *setInterval(ms?: number, value?: unknown, options?: WaitOptions) {
     for (;;) yield await wait(delayOf(ms), value, options);
   },
@@ -82,7 +82,7 @@ const clear = (timer?: Partial<Disposable> | null): void => timer?.[Symbol.dispo
 
 const timers = {
   setTimeout: (act: Callback, ms?: number, ...args: unknown[]) => new Timer(delayOf(ms), () => act(...args)),
-  setImmediate: (act: Callback, ...args: unknown[]) => new Timer(turnMs, () => act(...args)),
+  setImmediate: (act: Callback, ...args: unknown[]) => new Timer(iterationMs, () => act(...args)),
   setInterval(act: Callback, ms?: number, ...args: unknown[]): Timer {
     const timer = new Timer(delayOf(ms), () => {
       timer.refresh();

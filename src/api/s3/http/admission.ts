@@ -27,7 +27,7 @@ import type { BodySink, Transport } from './transport.ts';
 /** A copy that may be paced counts as load for this long, because most copies rewrite nothing and never wait. */
 const copyLoadMs = 1000;
 /** This keeps a turn of the event loop short, however many clients are ready. A heartbeat needs several turns. */
-const requestsPerTurn = 64;
+const requestsPerIteration = 64;
 
 type QueueOptions = Pick<HttpServerOptions, 'clock' | 'limits' | 'waiting'>;
 
@@ -50,9 +50,9 @@ export type Queues = {
 export function newQueues(options: QueueOptions): Queues {
   const urgent: TeamQueue = new TeamQueue((team) => urgent.heldBy(team) < options.limits.maxUrgentOfTeam);
   return {
-    arrivals: new Turnstile(requestsPerTurn),
+    arrivals: new Turnstile(requestsPerIteration),
     load: new LoadLimiter(options),
-    afterLoad: new Turnstile(requestsPerTurn),
+    afterLoad: new Turnstile(requestsPerIteration),
     urgent,
     likelyClients: new LikelyClients(),
     waiters: { ordinary: new Map(), urgent: new Map() },

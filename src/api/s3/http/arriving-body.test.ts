@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { systemClock } from '../../../base/clock.ts';
 import { ReadBudget } from '../../../base/net/read-budget.ts';
@@ -66,35 +66,35 @@ async function saturate(teams: readonly string[], msPerRecord?: number) {
     budget.chargeTo(team);
     return { body, budget, receiving: body.receive(sink) };
   });
-  const turnsMs: number[] = [];
+  const iterationsMs: number[] = [];
   while (clock.nowMs < 1000) {
     const sinceMs = clock.nowMs;
     for (const { body, budget } of uploads)
       for (let read = 0; read < 128 && !body.isFull; read++) budget.spend(() => body.push(record));
-    await nextTurn();
-    turnsMs.push(clock.nowMs - sinceMs);
+    await nextIteration();
+    iterationsMs.push(clock.nowMs - sinceMs);
   }
   for (const { body } of uploads) body.end();
   await Promise.all(uploads.map(({ receiving }) => receiving));
-  await nextTurn();
+  await nextIteration();
   const shares: Record<string, number> = {};
   threadTimeOf(clock).report((team, ms) => Object.assign(shares, { [team]: ms / clock.nowMs }));
-  return { firstTurnMs: turnsMs[0], longestTurnMs: Math.max(...turnsMs.slice(1)), shares };
+  return { firstIterationMs: iterationsMs[0], longestIterationMs: Math.max(...iterationsMs.slice(1)), shares };
 }
 
 test('one upload lets the event loop turn often, and its team pays for all work', async () => {
-  const { longestTurnMs, shares } = await saturate(['a']);
-  expect(longestTurnMs).toBeLessThan(3);
+  const { longestIterationMs, shares } = await saturate(['a']);
+  expect(longestIterationMs).toBeLessThan(3);
   expect(shares).toEqual({ a: 1 });
 });
 
 test('a team with many uploads neither makes turns long nor displaces a team with few', async () => {
-  const { longestTurnMs, shares } = await saturate([...Array(64).fill('many'), ...Array(4).fill('few')]);
-  expect(longestTurnMs).toBeLessThan(15);
+  const { longestIterationMs, shares } = await saturate([...Array(64).fill('many'), ...Array(4).fill('few')]);
+  expect(longestIterationMs).toBeLessThan(15);
   expect(shares.few).toBeGreaterThan(0.3);
 });
 
 test('costly bodies that arrive together get only a slice each, once the turn has no allowance left', async () => {
-  const { firstTurnMs } = await saturate(Array(64).fill('a'), 2);
-  expect(firstTurnMs).toBeLessThan(64);
+  const { firstIterationMs } = await saturate(Array(64).fill('a'), 2);
+  expect(firstIterationMs).toBeLessThan(64);
 });

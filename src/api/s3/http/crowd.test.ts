@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { startTestS3Api } from '../../../../test/support/s3-api.ts';
 import { seededRandom } from '../../../base/random.ts';
@@ -16,7 +16,7 @@ test('one turn of the event loop answers only some of the clients that are ready
   for (const connection of connections) connection.sendHead(ask.method, ask.target, headers);
   while (s3.records.length <= connections.length) {
     const before = s3.records.length;
-    await nextTurn();
+    await nextIteration();
     expect(s3.records.length - before).toBeLessThan(200);
   }
   expect(new Set(s3.records.map(({ status }) => status))).toEqual(new Set([200]));

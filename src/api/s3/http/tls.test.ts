@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { type RequestOptions, request } from 'node:https';
 import { Socket } from 'node:net';
-import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
 import { connect, type PeerCertificate, type TLSSocket } from 'node:tls';
 import { describe, expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
@@ -115,7 +115,7 @@ describe('the HTTP server with TLS', () => {
     const socket = connect({ ...trusted, host: '127.0.0.1', port: s3Api.server.address.port, maxVersion: 'TLSv1.2' });
     const closed = new Promise((resolve) => socket.on('error', () => undefined).once('close', resolve));
     await once(socket.resume(), 'secureConnect');
-    await nextTurn();
+    await nextIteration();
     await Promise.race([closed, new Promise((resolve) => socket.renegotiate({}, resolve))]);
     expect(socket.closed).toBe(true);
   });

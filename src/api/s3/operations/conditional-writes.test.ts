@@ -1,5 +1,5 @@
 /** Of several concurrent requests with the same condition, exactly one succeeds, whatever the bucket's versioning. */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
 import { elementTexts, errorCode, startTestS3Api, type TestS3Api } from '../../../../test/support/s3-api.ts';
 import type { HeaderList } from '../../../../test/support/s3-signer.ts';
@@ -28,7 +28,7 @@ function gatedCatalog() {
     gate = { opened, places: count };
     held = 0;
     const results = requests();
-    while (held < count) await nextTurn();
+    while (held < count) await nextIteration();
     const open = () => {
       opened.resolve();
       return results;

@@ -87,11 +87,11 @@ export function planShards(
 function placeWorkers(given: readonly GivenWorker[], nodes: readonly ServingNode[]) {
   const nodesOn = nodesByMachine(nodes);
   const byZone = Map.groupBy(nodes, ({ zone }) => zone);
-  const turns = new Map<readonly ServingNode[], number>();
+  const counts = new Map<readonly ServingNode[], number>();
   const nextOf = (choices: readonly ServingNode[] = []) => {
-    const turn = turns.get(choices) ?? 0;
-    turns.set(choices, turn + 1);
-    return choices[turn % choices.length];
+    const count = counts.get(choices) ?? 0;
+    counts.set(choices, count + 1);
+    return choices[count % choices.length];
   };
   return given.map(({ name, weight, machine, zone: givenZone }) => {
     const node = machine === undefined ? undefined : nextOf(nodesOn(machine));

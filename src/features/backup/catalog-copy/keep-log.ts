@@ -45,7 +45,7 @@ type Target = { readonly volume: VolumeId; readonly url: string; readonly rootSe
 
 export class LogKeeper {
   readonly #options: LogKeeperOptions;
-  readonly #turns = new Semaphore('changes of the log of the catalog', 1, Number.POSITIVE_INFINITY);
+  readonly #mutex = new Semaphore('changes of the log of the catalog', 1, Number.POSITIVE_INFINITY);
   /** Whether each volume of this node is on another disk than the data directory, by its path. */
   readonly #isElsewhere = new Map<string, boolean>();
   /** Where the writer of the gate writes. */
@@ -94,7 +94,7 @@ export class LogKeeper {
       const wanted = this.#wanted();
       if (wanted !== undefined && gate.writer === undefined) await this.#begin(wanted, call);
     };
-    return this.#turns.use(1, align, call);
+    return this.#mutex.use(1, align, call);
   }
 
   /** Call this before a copy is pruned, because the log may follow a snapshot that is about to be deleted. */
@@ -108,11 +108,11 @@ export class LogKeeper {
       if (!isUrl(path) && !hasSoleVoter())
         await deleteLogs(logPlaceOf({ url: path, rootSecret: rootSecret() }).disk, call);
     };
-    return this.#turns.use(1, move, call);
+    return this.#mutex.use(1, move, call);
   }
 
   stop(): Promise<void> {
-    return this.#turns.use(1, () => this.#end());
+    return this.#mutex.use(1, () => this.#end());
   }
 
   #wanted(): Target | undefined {

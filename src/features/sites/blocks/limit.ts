@@ -18,7 +18,7 @@ const microsecondsPerSecond = 1e6;
 export class LinkBucket {
   readonly #tokens: TokenBucket;
   /** Large payments end one after the other, so their answers do too. The windows bound this queue. */
-  readonly #turn = new Semaphore('payments for large blocks', 1, Infinity);
+  readonly #mutex = new Semaphore('payments for large blocks', 1, Infinity);
 
   constructor(clock: Clock) {
     this.#tokens = new TokenBucket(clock);
@@ -29,7 +29,7 @@ export class LinkBucket {
   readonly pay: Pay = async ({ bytes, bytesPerSecond, isSmall }, options) => {
     const price = Math.ceil((microsecondsPerSecond * bytes) / bytesPerSecond);
     if (isSmall) return void (await this.#tokens.take(price, options));
-    using _ = await this.#turn.acquire(1, options);
+    using _ = await this.#mutex.acquire(1, options);
     for (let left = price; left > 0;) left -= (await this.#tokens.takeSlice(left, options)).amount;
   };
 }

@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { Turns } from './turns.ts';
@@ -16,7 +16,7 @@ test('buckets share the link by bytes, and work without a bucket comes last', as
   const take = async (bucket: string | undefined, bytes: number) => {
     const end = await turns.take(bucket as BucketId | undefined, bytes, {});
     order.push(bucket?.charAt(0) ?? '-');
-    await nextTurn();
+    await nextIteration();
     end();
   };
   const many = (count: number, bucket: string, bytes: number) =>
@@ -44,6 +44,6 @@ test('an aborted wait gives its turn to the next, even if it has just been grant
 test('a bucket does not wait for work without a bucket that is running', async () => {
   const turns = new Turns(() => 1);
   for (const _ of [1, 2]) await turns.take(undefined, 1, {});
-  const first = await Promise.race([turns.take('bucket' as BucketId, 1, {}), nextTurn('it waits')]);
+  const first = await Promise.race([turns.take('bucket' as BucketId, 1, {}), nextIteration('it waits')]);
   expect(first).toBeTypeOf('function');
 });

@@ -43,7 +43,7 @@ function nodesInMaintenance(deps: ServiceParts): string[] {
 type MaintenanceChange = Parameters<NodeService['setMaintenance']>[0];
 
 const maxAttempts = 3;
-const minTurnMs = 200;
+const minBackoffMs = 200;
 
 /** Implements the operation `setMaintenance`. */
 export async function changeMaintenance(
@@ -86,8 +86,8 @@ async function beginMaintenance(deps: ServiceParts, stop: Stop, call: CallOption
     const { survival, refusal, rivals } = outcome;
     if (refusal === undefined) return survival;
     if (rivals.length === 0 || attempt === maxAttempts) throw new CopysetError('precondition_failed', refusal);
-    const turns = 1 + rivals.filter(({ name }) => name < stop.node).length;
-    await clock.sleep(turns * Math.max(minTurnMs, clock.monotonicMs() - beganMs), call);
+    const rank = 1 + rivals.filter(({ name }) => name < stop.node).length;
+    await clock.sleep(rank * Math.max(minBackoffMs, clock.monotonicMs() - beganMs), call);
   }
   throw new CopysetError('conflict', `Other commands are changing the maintenance of node ${stop.node}. Try again.`);
 }

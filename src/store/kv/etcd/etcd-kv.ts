@@ -7,7 +7,7 @@
  * old token it has the same id, and lost revisions go unnoticed.
  */
 
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { present } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
@@ -315,7 +315,7 @@ export class EtcdKv implements Kv {
       limits: queueLimits,
       run: (commits) => this.#commitAll(commits),
       newBatch: () => newGroup(this.#space),
-      gather: () => nextTurn(),
+      gather: () => nextIteration(),
     });
   }
 

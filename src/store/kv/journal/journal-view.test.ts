@@ -155,7 +155,7 @@ test('a power cut leaves an intact journal with everything that was synced', asy
     const scribe = await scribeOf(1 + chance.integer(9));
     const synced = scribe.head.sequence;
     const writing = scribe.write();
-    for (let turns = chance.integer(40); turns > 0; turns--) await Promise.resolve();
+    for (let ticks = chance.integer(40); ticks > 0; ticks--) await Promise.resolve();
     scribe.disk = scribe.disk.powerCut(chance);
     await Promise.allSettled([writing]);
     const { tail } = intact(await scribe.view());
@@ -169,7 +169,7 @@ test('an incomplete write of several records does not count as damage', async ()
     const chance = seededRandom(seed);
     const scribe = await scribeOf(1, 100);
     const writing = scribe.writeTogether(12);
-    for (let turns = chance.integer(8); turns > 0; turns--) await Promise.resolve();
+    for (let ticks = chance.integer(8); ticks > 0; ticks--) await Promise.resolve();
     scribe.disk = scribe.disk.powerCut(chance);
     await Promise.allSettled([writing]);
     const view = await scribe.view();

@@ -7,7 +7,7 @@
  * was cut off keeps answering reads until it is stopped. Calls to a new primary wait for that time, except for
  * essential commits (failover-wait.ts). Their effects may therefore be missed by a reader of the old primary.
  */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { anySignal, type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
 import { asBuffer, equalBytes } from '../../../base/bytes.ts';
@@ -268,7 +268,7 @@ export class PostgresKv implements Kv {
     return new CommitQueue({
       limits: queueLimits,
       run: async (commits) => commitBatch(await session(), this.#names, commits),
-      gather: () => nextTurn(),
+      gather: () => nextIteration(),
     });
   }
 

@@ -5,7 +5,7 @@
 
 import { statSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
@@ -21,7 +21,7 @@ import type { Meta, Tally } from './rows.ts';
 import { type RowChange, RunningTally } from './running-tally.ts';
 import type { Transactions } from './transactions.ts';
 
-const changesPerTurn = 64;
+const changesPerIteration = 64;
 const maxWalGrowthBytes = 64 * MiB;
 
 type Scan = {
@@ -74,12 +74,12 @@ export class Snapshots {
           former.add(removed);
     };
     scan.resources.use(this.#writes?.inform({ follow }));
-    return this.#inTurns(scan, this.#batches(scan, former), {});
+    return this.#runInSlices(scan, this.#batches(scan, former), {});
   }
 
   async *verify(options: CallOptions): AsyncGenerator<VerifiedSoFar> {
     const scan = this.#begin();
-    yield* this.#inTurns(scan, this.#verifyTables(scan), options);
+    yield* this.#runInSlices(scan, this.#verifyTables(scan), options);
   }
 
   close(): void {
@@ -107,13 +107,13 @@ export class Snapshots {
   }
 
   /** Lets other work run after each step. A step without a result is undefined. */
-  async *#inTurns<T>(scan: Scan, steps: Iterable<T | undefined>, call: CallOptions): AsyncGenerator<T> {
+  async *#runInSlices<T>(scan: Scan, steps: Iterable<T | undefined>, call: CallOptions): AsyncGenerator<T> {
     using _ = scan.resources;
     try {
       this.#refuseInterrupted(scan);
       for (const step of steps) {
         if (step !== undefined) yield step;
-        await nextTurn();
+        await nextIteration();
         throwIfAborted(call.signal);
         this.#refuseInterrupted(scan);
       }
@@ -158,7 +158,7 @@ export class Snapshots {
     yield { revision, records };
     const reader = new SqliteReader(scan.database);
     for (let after = meta().trimmedTo; after < revision; after = Math.max(after, meta().trimmedTo)) {
-      after += reader.changes(after, Math.min(after + changesPerTurn, revision)).length;
+      after += reader.changes(after, Math.min(after + changesPerIteration, revision)).length;
       yield { revision, records };
     }
   }

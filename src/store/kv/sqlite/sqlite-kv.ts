@@ -4,7 +4,7 @@
  */
 
 import type { DatabaseSync } from 'node:sqlite';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { type Permit, Semaphore } from '../../../base/async/semaphore.ts';
 import { Steps } from '../../../base/async/steps.ts';
@@ -118,7 +118,7 @@ export class SqliteKv implements StagingKv {
   readonly #queue = new CommitQueue({
     limits: queueLimits,
     run: (commits) => this.#commitGroup(commits),
-    gather: () => nextTurn(),
+    gather: () => nextIteration(),
   });
   readonly #confirm = sharedConfirmation(this);
   /** SQLite reads without waiting, so a loop of reads must pause now and then, or no request would be served. */
@@ -196,7 +196,7 @@ export class SqliteKv implements StagingKv {
     checkTrim(upTo, this.#status.revision);
     if (upTo <= this.#status.trimmedTo) return;
     await this.#write(options, (writer) => writer.trimTo(upTo));
-    while (await this.#write(options, (writer) => writer.forget(upTo), batchBytes / 4)) await nextTurn();
+    while (await this.#write(options, (writer) => writer.forget(upTo), batchBytes / 4)) await nextIteration();
   }
 
   /** Shrinks a file with many free pages, and checks whether a full disk has space again. Call this periodically. */
@@ -247,7 +247,7 @@ export class SqliteKv implements StagingKv {
     const fresh = checkReplay(changes, this.#status.revision);
     this.#cache.forget(fresh);
     this.#transactions.run((writer) => redo(writer, fresh), bytesOf(fresh));
-    await nextTurn();
+    await nextIteration();
   }
 
   async snapshot(options: CallOptions = {}): Promise<KvSnapshot> {
@@ -286,21 +286,21 @@ export class SqliteKv implements StagingKv {
     for await (const batch of batches) {
       throwIfAborted(signal);
       this.#transactions.run((writer) => writer.insertEntries(batch), batchBytes);
-      await nextTurn();
+      await nextIteration();
     }
     this.#transactions.run((writer) => writer.endRestore(status));
   }
 
   async #clear(): Promise<void> {
     this.#transactions.run((writer) => writer.beginRestore());
-    while (this.#transactions.run((writer) => writer.clearSome(), batchBytes / 4)) await nextTurn();
+    while (this.#transactions.run((writer) => writer.clearSome(), batchBytes / 4)) await nextIteration();
   }
 
   async #shrink(options: CallOptions): Promise<void> {
     const { steps, pagesPerStep } = shrinking;
     for (let step = 0; step < steps && this.#refusal === undefined && this.#transactions.hasExcessPages; step++) {
       await this.#write(options, (writer) => writer.vacuum(pagesPerStep), 2 * pagesPerStep * pageBytes);
-      await nextTurn();
+      await nextIteration();
     }
   }
 

@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { afterEach, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
 import {
@@ -24,7 +24,7 @@ class SlowVolume extends MemoryVolume {
   override async read(...args: Parameters<MemoryVolume['read']>) {
     const number = reads.count++;
     reads.maxRunning = Math.max(reads.maxRunning, ++reads.running);
-    await nextTurn();
+    await nextIteration();
     nowMs += reads.ms;
     reads.running -= 1;
     if (number >= reads.failsFrom) throw new CopysetError('block.damaged', 'planted');
@@ -85,8 +85,8 @@ test('the window shrinks when the client becomes slower than the volumes', async
   const held: number[] = [];
   await download(async (number) => {
     if (number < 3) return;
-    await nextTurn();
-    await nextTurn();
+    await nextIteration();
+    await nextIteration();
     // The block that is being sent counts three times: itself, as a slice, and as ciphertext.
     held.push(storage.context.memory.inUse / blockBytes - 3);
   });

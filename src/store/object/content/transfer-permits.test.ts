@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
@@ -42,7 +42,7 @@ function watched(number: number, end = 4 * block): Body {
       for (let at = 0; at < end; at += slabBytes) {
         filling.add(number);
         maxFilling = Math.max(maxFilling, filling.size);
-        await nextTurn();
+        await nextIteration();
         if ((at + slabBytes) % block === 0) filling.delete(number);
         yield { bytes: bytes.subarray(at, at + slabBytes), release: () => undefined };
       }

@@ -9,7 +9,7 @@ import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { findDamage, sealNamed, toStoredForm } from '../../volume/stored-form.ts';
 import { decodeBlock, isRight, subsets } from './codec.ts';
 import { parityBytes } from './fragments.ts';
-import { inTurns } from './kernel.ts';
+import { runInSlices } from './kernel.ts';
 import { computeParity, parityMemoryBytes, sealFragments } from './parity.ts';
 
 /** Encodes a block that arrives in uneven pieces, into memory that was used before. */
@@ -19,7 +19,7 @@ async function encoded(erasure: string, blockBytes: number) {
   const pieces = [bytes.subarray(0, 7), bytes.subarray(7, 70_001), bytes.subarray(70_001)];
   const { address, table } = sealNamed(nameBlock([bytes]), pieces, codedClassId(code));
   const memory = new Uint8Array(new SharedArrayBuffer(parityMemoryBytes(address.classId, blockBytes))).fill(0xa5);
-  const tables = await inTurns(computeParity(address.classId, { payload: pieces, table }, memory), {});
+  const tables = await runInSlices(computeParity(address.classId, { payload: pieces, table }, memory), {});
   const sealed = sealFragments(address, pieces, { memory, tables });
   const fragments = sealed.map(({ payload }, index) => ({ index, blockBytes, payload: Buffer.concat(payload) }));
   return { code, bytes, name: address.name, sealed, fragments };

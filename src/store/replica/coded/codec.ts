@@ -5,7 +5,7 @@ import { type BlockName, hasName } from '../../../contracts/storage/block-name.t
 import { type ErasureCode, fragmentCount } from '../../../contracts/storage/erasure-code.ts';
 import type { SealedBlock } from '../../volume/stored-form.ts';
 import { type CodedBlock, fragmentBytes, indexesBetween } from './fragments.ts';
-import { bytesPerTurn, computeFragments, inTurns, letOthersRun } from './kernel.ts';
+import { bytesPerSlice, computeFragments, letOthersRun, runInSlices } from './kernel.ts';
 import { computeParity, parityMemoryBytes, sealFragments } from './parity.ts';
 
 type Pieces = readonly Uint8Array[];
@@ -23,7 +23,7 @@ export async function encodeBlock(
   options: CallOptions = {},
 ): Promise<SealedBlock[]> {
   const memory = Buffer.allocUnsafe(parityMemoryBytes(block.classId, totalBytes(payload)));
-  const tables = await inTurns(computeParity(block.classId, { payload }, memory), options);
+  const tables = await runInSlices(computeParity(block.classId, { payload }, memory), options);
   return sealFragments(block, payload, { memory, tables });
 }
 
@@ -51,12 +51,12 @@ export async function decodeBlock(
       const outputs = new Map(
         lacking.map((index) => [index, Buffer.allocUnsafe(fragmentBytes(code, blockBytes, index))]),
       );
-      await inTurns(computeFragments(known, outputs), options);
+      await runInSlices(computeFragments(known, outputs), options);
       const pieces = dataIndexes.flatMap((index) => known.get(index) ?? [outputs.get(index) as Uint8Array]);
       if (hasName(pieces, name)) return pieces;
       triedBytes += blockBytes;
-      if (triedBytes >= bytesPerTurn) await letOthersRun(options);
-      triedBytes %= bytesPerTurn;
+      if (triedBytes >= bytesPerSlice) await letOthersRun(options);
+      triedBytes %= bytesPerSlice;
     }
   }
   return undefined;

@@ -35,9 +35,9 @@ const outputAt = (output: number) => 2048 + output * strideBytes;
 const inputAt = (input: number) => outputAt(maxOutputs + input);
 
 /** Other requests get their turn after this much input. */
-export const bytesPerTurn = 8 * MiB;
+export const bytesPerSlice = 8 * MiB;
 const bytesPerYield = MiB;
-const yieldsPerTurn = 24;
+const yieldsPerSlice = 24;
 
 type Kernel = WasmKernel<[tables: number, output: number, inputs: number, bytes: number]>;
 
@@ -84,11 +84,11 @@ export function* combine(combination: Combination): Computation<void> {
  * Runs a computation, and lets other work run every few milliseconds. Unlike `Steps`, it never waits in the queue of a
  * team, because its callers hold memory that all teams share.
  */
-export async function inTurns<T>(computation: Computation<T>, options: CallOptions): Promise<T> {
+export async function runInSlices<T>(computation: Computation<T>, options: CallOptions): Promise<T> {
   for (let yields = 1; ; yields++) {
     const next = computation.next();
     if (next.done === true) return next.value;
-    if (yields % yieldsPerTurn === 0) await letOthersRun(options);
+    if (yields % yieldsPerSlice === 0) await letOthersRun(options);
   }
 }
 

@@ -30,7 +30,7 @@ import {
   tableOffset,
 } from './fragments.ts';
 import { joinFragments } from './join-fragments.ts';
-import { inTurns } from './kernel.ts';
+import { runInSlices } from './kernel.ts';
 
 export type RangeRequest = CallOptions & {
   readonly code: ErasureCode;
@@ -251,7 +251,7 @@ class RangeRead implements Disposable {
   async join(fragments: InFragments): Promise<RangeResult> {
     using onFailure = new DisposableStack();
     const bytes = onFailure.adopt(this.#context.coding.buffers.take(lengthOf(fragments)), give);
-    if ((await inTurns(joinFragments(fragments, bytes), this.#request)) !== undefined) return 'mismatch';
+    if ((await runInSlices(joinFragments(fragments, bytes), this.#request)) !== undefined) return 'mismatch';
     onFailure.move();
     this.#count(fragments);
     return bytes;

@@ -94,7 +94,7 @@ describe('a read', () => {
   ])('of %s gives its memory back, whenever it is aborted', async (_, from, to) => {
     const { storage, block, blocks } = await storedBlock(MiB);
     let isDone = false;
-    for (let turns = 0; !isDone; turns++) {
+    for (let ticks = 0; !isDone; ticks++) {
       const abort = new AbortController();
       const reading = blocks.read(block, { range: { from, to, of: MiB }, signal: abort.signal }).then(
         (bytes) => {
@@ -103,11 +103,11 @@ describe('a read', () => {
         },
         (error) => expect(error).toMatchObject({ code: 'request.aborted' }),
       );
-      for (let turn = 0; turn < turns; turn++) await Promise.resolve();
+      for (let tick = 0; tick < ticks; tick++) await Promise.resolve();
       abort.abort();
       await reading;
       await setImmediate();
-      expect(storage.context.blockMemory.usedBytes, `after ${turns} turns`).toBe(0);
+      expect(storage.context.blockMemory.usedBytes, `after ${ticks} turns`).toBe(0);
     }
   });
 

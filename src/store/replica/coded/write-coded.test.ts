@@ -132,7 +132,7 @@ describe('a coded write', () => {
     const { storage, fragment, holdPut, write } = await sealedBlock('2+2', 16 * MiB);
     holdPut(0);
     // Encoding this block takes several turns of the event loop, in which the simulated time needs something to do.
-    for (let turn = 0; turn < 10; turn++) void storage.context.clock.sleep(turn);
+    for (let iteration = 0; iteration < 10; iteration++) void storage.context.clock.sleep(iteration);
     await write();
     expect(backlogOf(fragment(0).volume).isFull).toBe(true);
   });

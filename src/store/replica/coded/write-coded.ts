@@ -12,7 +12,7 @@ import { wanted } from '../core/wanted.ts';
 import { type WriteContext, writeCopies } from '../write-copies.ts';
 import type { CodingState } from './coding-state.ts';
 import { codeOf, parityBytes } from './fragments.ts';
-import { inTurns } from './kernel.ts';
+import { runInSlices } from './kernel.ts';
 import { computeParity, parityMemoryBytes, sealFragments } from './parity.ts';
 
 /** Works as `BlockStore.write` describes. */
@@ -30,7 +30,7 @@ export async function writeCoded(
     block.parity?.memory ??
     coding.buffers.take(parityMemoryBytes(classId, block.payloadBytes), { leadBytes: blockPageOffset });
   using _memory = giveAtEnd(block.parity === undefined ? [memory] : []);
-  const tables = block.parity?.tables ?? (await inTurns(computeParity(classId, block, memory), { signal }));
+  const tables = block.parity?.tables ?? (await runInSlices(computeParity(classId, block, memory), { signal }));
   const fragments = sealFragments(block.address, block.payload, { memory, tables });
   const slots = wanted(layout, name).map(({ volume }) => volume);
   const copyset = slots.filter((id) => id !== undefined);

@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
@@ -22,7 +22,7 @@ const storeId = '00000000000000aa' as StoreId;
 
 async function newVolume(disk: Disk): Promise<FileVolume> {
   await createFileVolume({ disk, storeId, clock: systemClock, random: systemRandom });
-  return openFileVolume({ disk, storeId, clock: systemClock, gather: () => nextTurn() });
+  return openFileVolume({ disk, storeId, clock: systemClock, gather: () => nextIteration() });
 }
 
 for (const direct of [false, true]) {

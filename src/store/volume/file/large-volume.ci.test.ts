@@ -26,15 +26,15 @@ beforeAll(async () => {
 afterAll(() => rm(root, { recursive: true }));
 
 /** Counts the iterations of the event loop during work that does no I/O. */
-async function turnsDuring(work: Promise<unknown>): Promise<number> {
-  let turns = 0;
+async function iterationsDuring(work: Promise<unknown>): Promise<number> {
+  let iterations = 0;
   const tick = () => {
-    turns += 1;
+    iterations += 1;
     next = setImmediate(tick);
   };
   let next = setImmediate(tick);
   await work.finally(() => clearImmediate(next));
-  return turns;
+  return iterations;
 }
 
 test('an opening can be aborted while it sorts one partition, and then releases its lock', async () => {
@@ -53,9 +53,9 @@ test('scans of the index take turns, and the current fingerprint needs none', as
   onTestFinished(() => volume.close());
   const { contents } = volume;
   const { sequence } = contents.summary();
-  expect(await turnsDuring(contents.fingerprintAt(sequence))).toBe(0);
+  expect(await iterationsDuring(contents.fingerprintAt(sequence))).toBe(0);
   const scans = Promise.all([1, 2, 3].map((back) => contents.fingerprintAt(sequence - back)));
-  expect(await turnsDuring(scans)).toBeGreaterThan((3 * blocks) / 1100);
+  expect(await iterationsDuring(scans)).toBeGreaterThan((3 * blocks) / 1100);
 });
 
 test('a lost segment takes exactly its blocks out of a large index', async () => {

@@ -1,5 +1,5 @@
 /** The sidecar of the current segment is written in the background. */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
 import type { DiskFile } from '../../disk/disk.ts';
 import { retiredPath, segmentPath, sidecarPath } from './paths.ts';
@@ -36,11 +36,11 @@ async function withSlowSidecar() {
 }
 
 async function isPending(work: Promise<unknown>): Promise<boolean> {
-  const turns = async () => {
-    for (let turn = 0; turn < 50; turn++) await nextTurn();
+  const manyIterations = async () => {
+    for (let iteration = 0; iteration < 50; iteration++) await nextIteration();
     return true;
   };
-  return await Promise.race([work.then(() => false), turns()]);
+  return await Promise.race([work.then(() => false), manyIterations()]);
 }
 
 describe('a slow sidecar', () => {

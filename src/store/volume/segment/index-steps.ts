@@ -11,11 +11,11 @@ export type Work = Iterable<number>;
 /** Work on fewer records never pauses, so an ordinary request does not wait behind other volumes. */
 export const recordsPerCheck = 1024;
 
-const turns = perThread(() => ({ last: Promise.resolve() }));
+const stepQueue = perThread(() => ({ last: Promise.resolve() }));
 
 /** Resolves in an iteration of the event loop in which it resolves for no other caller. A thread has one such loop. */
-export function ownTurn(): Promise<void> {
-  const queue = turns();
+export function awaitIndexStep(): Promise<void> {
+  const queue = stepQueue();
   queue.last = queue.last.then(() => new Promise<void>(afterTurn));
   return queue.last;
 }

@@ -17,7 +17,7 @@ import {
   frameMagic,
   RecordList,
 } from './format.ts';
-import { ownTurn, recordsPerCheck } from './index-steps.ts';
+import { awaitIndexStep, recordsPerCheck } from './index-steps.ts';
 
 type ScannedFile = Pick<DiskFile, 'read'>;
 
@@ -52,7 +52,7 @@ export async function scanSegment(file: ScannedFile, target: ScanTarget): Promis
   let { end } = target.known;
   let headers = 0;
   for (let position = end; position + frameHeaderBytes <= target.segmentBytes;) {
-    if (++headers % recordsPerCheck === 0) await ownTurn();
+    if (++headers % recordsPerCheck === 0) await awaitIndexStep();
     const header = window.loaded(position, frameHeaderBytes) ?? (await window.load(position, frameHeaderBytes));
     const frame = decodeFrameHeader(header, { ...target, position });
     if (frame === undefined) {

@@ -5,7 +5,7 @@
 
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { expect } from 'vitest';
 import { Payload, readDocument, readExpectedBody } from '../../../../src/api/s3/body.ts';
@@ -62,7 +62,7 @@ export async function checkStages(seed: number): Promise<void> {
   const clientWait = new ClientWait(clock, defaultS3Limits);
   const budget = new ReadBudget(clock);
   const body = new ArrivingBody({ clientWait, budget, proceed: () => undefined, resume: () => undefined });
-  const paced = observed(body, () => (random.integer(16) === 0 ? () => nextTurn() : undefined));
+  const paced = observed(body, () => (random.integer(16) === 0 ? () => nextIteration() : undefined));
   const pieces: Buffer[] = [];
   const consuming = succeeds(consume(random, payloadOf(upload, paced), pieces)).finally(() => body.discard());
   const [isValid, nextTarget] = await Promise.all([consuming, feed(random, upload.wire, body)]);
@@ -91,7 +91,7 @@ async function feed(random: Random, wire: Buffer, body: ArrivingBody): Promise<s
   };
   for (const piece of split(random, wire, 64 * KiB)) {
     if (random.integer(3) === 0)
-      do await nextTurn();
+      do await nextIteration();
       while (body.isFull);
     const scratch = Buffer.from(piece);
     const continues = take(scratch);
@@ -117,7 +117,7 @@ async function consume(random: Random, payload: Payload, pieces: Buffer[]): Prom
     result = await payload.receive(sink, stop).catch((error) => error === stop.signal.reason || Promise.reject(error));
     assert(result !== 'full' || sink.wantedBytes === 0, 'a full sink wants nothing');
     sink.wantedBytes = 0;
-    if (random.integer(4) === 0) await nextTurn();
+    if (random.integer(4) === 0) await nextIteration();
   }
   const checksum = await startChecksum('crc32');
   checksum.update(Buffer.concat(pieces));
@@ -136,7 +136,7 @@ export async function checkServer(seed: number, s3Api: TestS3Api, ca: string | u
   const closed = new Promise((resolve) => socket.on('close', resolve));
   for (const piece of split(random, upload.wire)) {
     await Promise.race([new Promise((resolve) => socket.write(piece, resolve)), closed]);
-    if (random.integer(4) === 0) await nextTurn();
+    if (random.integer(4) === 0) await nextIteration();
   }
   socket.end();
   await closed;

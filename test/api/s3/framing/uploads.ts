@@ -1,7 +1,7 @@
 /** Random uploads in every framing, of which some are damaged, and what node:http makes of them. */
 import { createServer, type IncomingMessage } from 'node:http';
 import { Duplex } from 'node:stream';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { crc32 } from 'node:zlib';
 import type { Random } from '../../../../src/base/random.ts';
 import { amzDate } from '../../../../src/contracts/s3/sigv4/canonical.ts';
@@ -94,7 +94,7 @@ export async function parseWithNode(wire: Buffer): Promise<{ body?: Buffer; next
     .on('clientError', () => undefined)
     .emit('connection', socket);
   socket.push(wire);
-  await nextTurn();
+  await nextIteration();
   const [first, next] = requests;
   const parsed = first?.complete ? { body: Buffer.concat(await first.toArray()), nextTarget: next?.url } : {};
   socket.destroy();

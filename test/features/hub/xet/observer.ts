@@ -19,7 +19,7 @@ export class Observer implements Disposable {
     this.#pass(incoming, outgoing).catch(() => outgoing.destroy());
   });
   readonly #targets: readonly string[];
-  #turn = 0;
+  #requestCount = 0;
 
   private constructor(targets: readonly string[]) {
     this.#targets = targets;
@@ -51,7 +51,7 @@ export class Observer implements Disposable {
     if (path.includes('/v1/xorbs/'))
       for (let at = 0; at < body.length; at += 8 + body.readUIntLE(at + 1, 3))
         this.encodings.add(body.readUInt8(at + 4));
-    const target = this.#targets[this.#turn++ % this.#targets.length] ?? '';
+    const target = this.#targets[this.#requestCount++ % this.#targets.length] ?? '';
     const sent = request(target, { method, headers, path, agent: false }).end(body);
     const [reply] = (await once(sent, 'response')) as [IncomingMessage];
     let content = await buffer(reply);

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, Socket } from 'node:net';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
@@ -51,7 +51,7 @@ test('a byte that waits behind a running request does not keep a pool of Buffer 
   const collectGarbage = runInNewContext('gc') as () => void;
   const liveBytes = async () => {
     collectGarbage();
-    await nextTurn();
+    await nextIteration();
     collectGarbage();
     return process.memoryUsage().arrayBuffers;
   };
@@ -64,7 +64,7 @@ test('a byte that waits behind a running request does not keep a pool of Buffer 
     for (let sent = 0; sent < count; sent++) {
       connection.send('\n');
       for (let part = 0; part < 3; part++) Buffer.allocUnsafe(Buffer.poolSize / 2 - 8);
-      await nextTurn().then(() => nextTurn());
+      await nextIteration().then(() => nextIteration());
     }
   };
   await sendBytes(50);

@@ -2,7 +2,7 @@
 
 import { readSync, writeSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Awaitable } from '../../../../base/async/promises.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import { isHeaderName, isHeaderValue } from '../../../../base/net/header-syntax.ts';
@@ -165,7 +165,7 @@ const callBytes = 2 ** 20;
 /**
  * After sending this many bytes without waiting, the sender yields to the event loop so that other connections run.
  */
-const turnBytes = 8 * 2 ** 20;
+const bytesPerIteration = 8 * 2 ** 20;
 /**
  * For ranges of at least this size, the socket is corked so that it sends only full TCP segments. Corking costs two
  * more system calls.
@@ -248,7 +248,7 @@ export class FileSender {
       const sent = this.#sendfile(rest);
       done += sent ?? (await this.#sendSome(rest, (pending, bytes) => awaitWrite(pending, sinceWait + bytes)));
       sinceWait = sent === undefined ? 0 : sinceWait + sent;
-      if (sinceWait >= turnBytes) sinceWait = await this.#yield();
+      if (sinceWait >= bytesPerIteration) sinceWait = await this.#yield();
     }
     this.#end(transfer);
     return done;
@@ -285,7 +285,7 @@ export class FileSender {
   async #yield(): Promise<0> {
     const { socket } = this.#deps;
     socket.setTimeout(socket.timeout ?? 0);
-    await nextTurn();
+    await nextIteration();
     return 0;
   }
 

@@ -66,7 +66,7 @@ export class BlockShare {
   /** Waits until the bandwidth limit allows an answer. Answers pay one after the other, so they leave evenly. */
   async pay(bytes: number, options: AnswerOptions): Promise<void> {
     if (!Number.isFinite(this.#bandwidth.limit)) return;
-    using _ = await (options.isSmall ? this.#small : this.#large).turn.acquire(1, options);
+    using _ = await (options.isSmall ? this.#small : this.#large).mutex.acquire(1, options);
     for (let owed = bytes; owed > 0;) owed -= await this.#bandwidth.take(owed, options);
   }
 }
@@ -75,6 +75,6 @@ function queuesWith(memoryBytes: number) {
   return {
     memory: new Semaphore('memory for the blocks of one caller', memoryBytes, Number.POSITIVE_INFINITY),
     running: new Semaphore('running calls of one caller', maxRunningCalls, Number.POSITIVE_INFINITY),
-    turn: new Semaphore('bandwidth of one caller', 1, Number.POSITIVE_INFINITY),
+    mutex: new Semaphore('bandwidth of one caller', 1, Number.POSITIVE_INFINITY),
   };
 }

@@ -210,8 +210,8 @@ class Pool {
   #addresses(): readonly string[] {
     const { addresses } = this.#route;
     const first = Math.max(0, addresses.indexOf(this.#preferred ?? ''));
-    const inTurn = [...addresses.slice(first), ...addresses.slice(0, first)];
-    return [...new Set([...inTurn.slice(0, 1), ...inTurn.filter((each) => each === this.#left), ...inTurn])];
+    const rotated = [...addresses.slice(first), ...addresses.slice(0, first)];
+    return [...new Set([...rotated.slice(0, 1), ...rotated.filter((each) => each === this.#left), ...rotated])];
   }
 
   /** Replaces the agent. The calls that are running continue, and their connections are closed afterwards. */
