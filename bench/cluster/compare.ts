@@ -1,4 +1,4 @@
-/** Measures the same workloads on several clusters, which take turns. */
+/** Measures the same workloads on several clusters, which run alternately. */
 import { setTimeout as wait } from 'node:timers/promises';
 import { KiB, MiB } from '../../src/base/units.ts';
 import { run } from '../../test/store/cluster/machines/machine.ts';

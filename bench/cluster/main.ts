@@ -72,7 +72,7 @@ async function interrupt(): Promise<void> {
   process.exit(130);
 }
 
-/** The link is the limit here, and not the machine, so the sites need not take turns. */
+/** The link is the limit here, and not the machine, so the sites may run at the same time. */
 async function measureScaling({ only, catalog, scalingMs }: Options) {
   const [scaling, idle]: [ScalingRow[], IdleRow[]] = [[], []];
   for (const count of only.flatMap((name) => siteSizes[name] ?? [])) {

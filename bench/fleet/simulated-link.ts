@@ -3,7 +3,7 @@ import type { CallOptions } from '../../src/base/async/abort.ts';
 import type { Clock } from '../../src/base/clock.ts';
 import { MiB } from '../../src/base/units.ts';
 
-/** Transfers take turns with pieces of this size. */
+/** Transfers are interleaved in pieces of this size. */
 const pieceBytes = 2 * MiB;
 
 export class SimulatedLink {

@@ -1,6 +1,6 @@
 /**
  * Measures cells: one workload on one contender. Before the clock starts, the objects exist and were read once, the
- * requests are signed, and the disk is idle. Contenders take turns within a repeat, because the machine's speed changes
+ * requests are signed, and the disk is idle. Contenders alternate within a repeat, because the machine's speed changes
  * over time.
  */
 import { execFile } from 'node:child_process';

@@ -17,7 +17,7 @@ export type Sample = Done & {
 
 /** A store has finished its work when it uses at most this share of a core more than it did before the cell. */
 const finishedCores = 0.15;
-/** The machine counts as idle below this share of a core, which leaves room for the stores that wait for their turn. */
+/** The machine counts as idle below this share of a core, which leaves room for the stores that wait to be measured. */
 const idleMachineCores = 0.4;
 const pollMs = 200;
 const restingMs = 1000;

@@ -1,4 +1,4 @@
-/** The two lists of commands: one screen for newcomers, and the full list of `copyset help --all`. */
+/** The two lists of commands: one screen for new users, and the full list of `copyset help --all`. */
 
 import { Help } from 'commander';
 import { type Command, commandsOf } from '../clients/terminal/command.ts';

@@ -92,7 +92,7 @@ test('events wait until the operator has accepted an old catalog', async () => {
   await withCatalog(site.directory, (kv) => kv.commit({ put: [missingMark(mark)] }));
   await site.start();
   for (const Key of ['a', 'b', 'c']) await site.client().putObject({ Bucket: 'models', Key, Body: 'x' });
-  // The queue is counted once a second, so the delivery has had several turns by then.
+  // The queue is counted once a second, so the delivery has run several times by then.
   await expect
     .poll(async () => (await site.admin.status()).webhooks?.[0]?.waiting, patiently)
     .toBeGreaterThanOrEqual(3);

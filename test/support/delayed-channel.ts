@@ -3,7 +3,9 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Random } from '../../src/base/random.ts';
 import type { Port } from '../../src/server/threads/messages.ts';
 
-/** Works like a MessageChannel within one thread. Each message takes a random number of turns of the event loop. */
+/**
+ * Works like a MessageChannel within one thread. Each message takes a random number of iterations of the event loop.
+ */
 export function delayedChannel(random: Random): { readonly port1: Port; readonly port2: Port } {
   const portOf = (here: EventEmitter, there: EventEmitter): Port => {
     let delivered = Promise.resolve();

@@ -14,7 +14,7 @@ export type SteadyWrite = {
 };
 
 export type SteadyOptions = {
-  /** The buckets take turns. */
+  /** The buckets are used round-robin. */
   readonly buckets: readonly string[];
   readonly prefix: string;
   readonly everyMs: number;

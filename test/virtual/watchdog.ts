@@ -4,7 +4,7 @@ import { progress, traceEvents } from './event-loop.ts';
 import { after, tester } from './scheduler.ts';
 
 const periodMs = 10_000;
-/** A program that polls in every turn of its event loop causes twice this many events. */
+/** A program that polls in every iteration of its event loop causes twice this many events. */
 const maxEventsInPeriod = 500_000;
 const shownEvents = 12;
 

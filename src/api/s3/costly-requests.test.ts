@@ -57,7 +57,7 @@ test('the policies of a bucket, a key and its parent share one budget for all ob
   expect([text.match(/<Deleted>/g)?.length, text.match(/takes too long/g)?.length]).toEqual([1, 2]);
 });
 
-test('the concurrent deletes of a request let others have a turn', async () => {
+test('the concurrent deletes of a request let other requests run', async () => {
   await using s3 = await startTestS3Api();
   const Condition = { IpAddress: { 's3:VersionId': Array(400).fill('::') } };
   await putPolicy(s3, { Effect: 'Deny', Condition });

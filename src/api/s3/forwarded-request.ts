@@ -42,7 +42,7 @@ export type ForwardOptions = CallOptions & {
   readonly team?: string | undefined;
   /** Is called once, before the reply, with the team that the other site has found. */
   readonly onTeam?: ((team: string) => void) | undefined;
-  /** Requests whose team is not known yet take turns by this name. */
+  /** Requests whose team is not known yet are queued under this name. */
   readonly likelyClient?: string | undefined;
   /** If the home may have changed this bucket, the reply waits until this site has the change. */
   readonly changes?: string | undefined;

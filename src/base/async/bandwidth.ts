@@ -1,6 +1,7 @@
 /**
- * The bandwidth limit for one peer, as a token bucket that all its transfers share. They take turns, and each slice is
- * what the limit allows in 20 ms. So no transfer stalls behind a large one, and a new limit applies to the next slice.
+ * The bandwidth limit for one peer, as a token bucket that all its transfers share. They are served round-robin, and
+ * each slice is what the limit allows in 20 ms. So no transfer stalls behind a large one, and a new limit applies to
+ * the next slice.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';

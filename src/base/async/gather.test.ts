@@ -15,7 +15,7 @@ test.each([
   expect(readings - 1).toBe(iterations);
 });
 
-test('callers start together, at once if there are enough and otherwise after this turn', async () => {
+test('callers start together, at once if there are enough and otherwise after this iteration', async () => {
   const wait = startTogether(3);
   let started = 0;
   const callers = Array.from({ length: 5 }, () => wait().then(() => started++));

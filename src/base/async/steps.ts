@@ -1,7 +1,7 @@
 /**
- * Divides long work into steps of about a millisecond, for which teams take turns (thread-time.ts). The thread also
- * renews the node's lease and answers requests, and it can do neither while a loop runs, even if that loop awaits
- * promises that are already resolved.
+ * Divides long work into steps of about a millisecond, which are scheduled fairly among teams (thread-time.ts). The
+ * thread also renews the node's lease and answers requests, and it can do neither while a loop runs, even if that loop
+ * awaits promises that are already resolved.
  */
 import { type Clock, systemClock } from '../clock.ts';
 import { perThread } from '../collections/per-thread.ts';

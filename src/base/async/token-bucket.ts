@@ -1,7 +1,7 @@
 /**
  * Limits a rate, and allows a burst of one second.
  *
- * A caller waits until everything that was taken before its turn is paid for, and then takes its tokens on credit. So a
+ * A caller waits until everything that was taken before it is paid for, and then takes its tokens on credit. So a
  * caller that gives up has cost nothing, and an overloaded bucket still hands out its full rate.
  *
  * Whole amounts, short transfers and long transfers have separate queues, so that no kind starves another. The queues

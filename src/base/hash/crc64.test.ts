@@ -14,7 +14,7 @@ test('the bytes of the kernel are those of its text', async () => {
   expect(crc64Base64).toBe(await assemble(new URL('crc64.wat', import.meta.url)));
 });
 
-test('bodies that take turns, in pieces of any size in shared memory, get the CRC of the library', async () => {
+test('interleaved bodies, in pieces of any size in shared memory, get the CRC of the library', async () => {
   const memory = Buffer.from(new SharedArrayBuffer(MiB));
   memory.set(createHash('shake128', { outputLength: MiB }).update('copyset').digest());
   const sizesNearLimits = [20, 6 * KiB, 256 * KiB, 262 * KiB].map((size) =>

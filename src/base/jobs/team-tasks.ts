@@ -20,7 +20,10 @@ type TeamJob = {
   readonly findTasks: () => Promise<readonly TeamTask[]>;
   /** The shortest pause between two searches for tasks. */
   readonly pauseMs: number;
-  /** This bounds the memory and the load of the job. If more teams have work, they take turns after each task. */
+  /**
+   * This bounds the memory and the load of the job. If more teams have work, they are served round-robin, one task at a
+   * time.
+   */
   readonly teamsAtOnce?: number;
 };
 

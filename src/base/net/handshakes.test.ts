@@ -36,13 +36,13 @@ async function connectSilently(count: number) {
   return { sockets, echo, mostPerIteration: () => most };
 }
 
-test('a turn works on at most 32 handshakes', async () => {
+test('an iteration works on at most 32 handshakes', async () => {
   const { sockets, echo, mostPerIteration } = await connectSilently(360);
   await Promise.all(sockets.filter((_, at) => at % 3 === 0).map(echo));
   expect(mostPerIteration()).toBeLessThanOrEqual(32);
 });
 
-test('silent clients delay a handshake on a busy server by few turns', async () => {
+test('silent clients delay a handshake on a busy server by few iterations', async () => {
   const { sockets, echo } = await connectSilently(450);
   let iterations = 0;
   const busy = setInterval(() => {

@@ -1,7 +1,7 @@
 /**
- * Limits the TLS handshakes that one turn of the event loop works on. Each costs about a millisecond, and thousands of
- * clients can send their messages at the same moment. So once enough handshakes have done work, the other sockets are
- * not read for the rest of the turn. Silent sockets do not count.
+ * Limits the TLS handshakes that one iteration of the event loop works on. Each costs about a millisecond, and
+ * thousands of clients can send their messages at the same moment. So once enough handshakes have done work, the other
+ * sockets are not read for the rest of the iteration. Silent sockets do not count.
  *
  * Node does not report the first step of TLS 1.2, and stopping a socket takes time too. So only some hundred sockets
  * are read at all: those that have last connected or done work, and the others in rotation.
@@ -39,9 +39,9 @@ export function paceHandshakes(server: Server): void {
 export class Handshakes {
   readonly #newest = new Set<Socket>();
   readonly #inRotation = new Set<Socket>();
-  /** The sockets that are not read, in the order of their turns. */
+  /** The sockets that are not read, in the order in which they will be read again. */
   readonly #waiting = new Set<Socket>();
-  /** The sockets that have done work in this turn of the event loop, and those that are stopped until it ends. */
+  /** The sockets that have done work in this iteration of the event loop, and those that are stopped until it ends. */
   readonly #worked = new Set<Socket>();
   readonly #stopped = new Set<Socket>();
   #isRotating = false;

@@ -1,7 +1,8 @@
 /**
- * Limits the time that the input of one connection takes in a turn of the event loop. Node would read up to 2 MiB from
- * each socket in a turn, and the client chooses what those bytes cost. So the time is measured and charged to a team.
- * A connection that has used up its budget is not read until that team's next step. See docs/design/overload.md.
+ * Limits the time that the input of one connection takes in an iteration of the event loop. Node would read up to 2 MiB
+ * from each socket in an iteration, and the client chooses what those bytes cost. So the time is measured and charged
+ * to a team. A connection that has used up its budget is not read until that team's next step. See
+ * docs/design/overload.md.
  */
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
@@ -13,7 +14,7 @@ import { runForTeam, unidentified } from '../teams/current-team.ts';
 import { type threadTime, threadTimeOf } from '../teams/thread-time.ts';
 import { KiB } from '../units.ts';
 
-/** The small budget applies once the turn's allowance is used up, unless the connection has waited for a step. */
+/** The small budget applies once the iteration's allowance is used up, unless the connection has waited for a step. */
 const budgetMs = { full: 1, small: 0.25 };
 /** This many bytes take about as long as the small budget, if they have the costliest framing. */
 const smallSliceBytes = 4 * KiB;
@@ -33,7 +34,10 @@ export class ReadBudget {
   #iteration = -1;
   #usedMs = 0;
   #hadStep = false;
-  /** Whether the running request has used up a budget. Such requests share a turn's time, so that turns stay short. */
+  /**
+   * Whether the running request has used up a budget. Such requests share an iteration's time, so that iterations stay
+   * short.
+   */
   #isLong = false;
   #chargedAtMs = 0;
   #renewal: PromiseWithResolvers<void> | undefined;

@@ -1,5 +1,5 @@
 /**
- * A queue in which teams take turns. The team that holds the least goes next, so many waiting requests gain it nothing.
+ * A queue that is fair to teams. The team that holds the least goes next, so many waiting requests gain it nothing.
  * Teams that hold equally much are served in rotation, and the requests of one team in order of arrival.
  */
 

@@ -1,4 +1,7 @@
-/** A semaphore for anything that tenants can ask for. Teams take turns, and no team can fill the queue for others. */
+/**
+ * A semaphore for anything that tenants can ask for. Teams are served fairly, and no team can fill the queue for
+ * others.
+ */
 
 import { type CallOptions, throwIfAborted } from '../async/abort.ts';
 import type { Permit } from '../async/semaphore.ts';

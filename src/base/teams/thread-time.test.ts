@@ -19,7 +19,9 @@ function startThread() {
       }
       return clock.nowMs;
     });
-  /** Resolves with the longest turn of the event loop. Each turn also has `otherMs` of work that never pauses. */
+  /**
+   * Resolves with the longest iteration of the event loop. Each iteration also has `otherMs` of work that never pauses.
+   */
   const longestIteration = async (start: () => Promise<unknown>, otherMs = 0) => {
     let [sinceMs, longestMs, isDone] = [clock.nowMs, 0, false];
     void start().then(() => {
@@ -38,7 +40,7 @@ function startThread() {
 const many = <T>(count: number, start: (at: number) => Promise<T>) =>
   Promise.all(Array.from({ length: count }, (_, at) => start(at)));
 
-test.for([1, 100])('a thousand short requests of %i teams do not add up to a long turn', async (teams) => {
+test.for([1, 100])('a thousand short requests of %i teams do not add up to a long iteration', async (teams) => {
   const { work, longestIteration } = startThread();
   expect(await longestIteration(() => many(1000, (at) => work(`team ${at % teams}`, 1, 2)))).toBeLessThanOrEqual(10);
 });
@@ -83,7 +85,7 @@ test("a team's short work gets past its connections that wait for their budgets"
   await uploads;
 });
 
-test('eight uploads together take about a millisecond in each turn', async () => {
+test('eight uploads together take about a millisecond in each iteration', async () => {
   const { clock } = startThread();
   const budgets = Array.from({ length: 8 }, () => new ReadBudget(clock));
   const readRecord = () => {
@@ -131,7 +133,7 @@ test('the requests of a team start one by one only while it uses much more than 
   expect(runForTeam('quiet', () => time.waitToStart())).toBeUndefined();
 });
 
-test('work that needs many turns does not wait for a long step of a heavy team in each', async () => {
+test('work that needs many iterations does not wait for a long step of a heavy team in each', async () => {
   const { clock, work } = startThread();
   const crowd = Promise.all([work('quiet', 1), work('crowd', 100, 20)]);
   for (let iteration = 0; iteration < 64; iteration++) {
@@ -174,7 +176,7 @@ test('real clocks share one scheduler', () => {
   expect(threadTimeOf(steadyClock(systemClock))).toBe(threadTime);
 });
 
-test('a team whose steps take no time, but end the turn, does not starve a team that has used more', async () => {
+test('a team whose steps take no time, but end the iteration, does not starve a team that has used more', async () => {
   const { clock, work } = startThread();
   const pauseFor = (team: string) => runForTeam(team, () => new Steps(clock).pause());
   await work('quiet', 5);

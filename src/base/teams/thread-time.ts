@@ -4,8 +4,8 @@
  * Time is measured from a call of `isPauseDue` until the next one, or until no promise is left to continue, and is
  * charged to the team that made the call. So it includes whatever the caller goes on to do without waiting for I/O.
  *
- * In each turn of the event loop, all callers share one allowance of time. Work that finds it used up waits for a
- * step. Steps run one after the other at the end of a turn, and the team that has recently used least goes next.
+ * In each iteration of the event loop, all callers share one allowance of time. Work that finds it used up waits for a
+ * step. Steps run one after the other at the end of an iteration, and the team that has recently used least goes next.
  */
 import { afterTurn, type Clock, isRealTime, systemClock } from '../clock.ts';
 import { memoize } from '../collections/memoize.ts';
@@ -13,11 +13,11 @@ import { perThread } from '../collections/per-thread.ts';
 import { currentParty, isUrgentWork, serverTeam, unidentified, unverified } from './current-team.ts';
 
 const stepMs = 1;
-/** The steps of a turn get as much time as the rest of it took, up to this. So requests cannot starve them. */
+/** The steps of an iteration get as much time as the rest of it took, up to this. So requests cannot starve them. */
 const maxStepsMs = 5;
 /** The ordinary allowance has room for a batch of small requests, which are cheaper if they run together. */
 const allowanceMs = { ordinary: 8, heavy: 0.5 };
-/** A turn that takes less time than this had nothing to do. */
+/** An iteration that takes less time than this had nothing to do. */
 const idleIterationMs = 0.05;
 /** A team that has waited this long for a step gets the small allowance, or its new work could starve the old. */
 const overdueMs = 50;
@@ -72,8 +72,8 @@ class ThreadTime {
   /** The time of the work that the last steps have allowed. It does not earn the next steps any time. */
   #allowedMs = 0;
   /**
-   * After a step of a heavy team, busy turns run without such steps for as long again. Node accepts only one connection
-   * in a turn, so long steps in every turn would add up for a new client.
+   * After a step of a heavy team, busy iterations run without such steps for as long again. Node accepts only one
+   * connection in an iteration, so long steps in every iteration would add up for a new client.
    */
   #restEndsAtMs = 0;
   #isResting = false;
@@ -92,7 +92,7 @@ class ThreadTime {
     return this.#queue.size > 0;
   }
 
-  /** Counts the turns of the event loop in which time was measured. A turn begins with its steps. */
+  /** Counts the iterations of the event loop in which time was measured. An iteration begins with its steps. */
   iteration(): number {
     return this.#iteration;
   }
@@ -126,7 +126,7 @@ class ThreadTime {
     return this.#nowMs;
   }
 
-  /** Call this in a step that only allows work, which then runs after the steps of this turn. */
+  /** Call this in a step that only allows work, which then runs after the steps of this iteration. */
   shortenSteps(ms: number): void {
     this.#stepsEndAtMs -= ms;
     this.#allowedMs += ms;
@@ -138,14 +138,14 @@ class ThreadTime {
    * marks work that has just had its time outside a step.
    */
   nextStep({ isLong = false } = {}): Promise<void> {
-    // A caller that pauses early wants the event loop to turn.
+    // A caller that pauses early wants to yield to the event loop.
     if (!this.isPauseDue()) this.#endStepsEarly();
     return this.#wait(isLong || this.#step?.account === this.#payer ? 'long' : 'short');
   }
 
   /**
    * Await this before a request starts; it returns undefined if there is no need to wait. The requests of a heavy team
-   * start one in each step, so that even their code that never pauses cannot add up to a long turn.
+   * start one in each step, so that even their code that never pauses cannot add up to a long iteration.
    */
   waitToStart(): Promise<void> | undefined {
     if (this.isPauseDue() || this.#isHeavy()) return this.#wait('short');
@@ -155,7 +155,7 @@ class ThreadTime {
 
   /**
    * Call this for each accepted connection. A team that we have not seen yet may be waiting behind it, so every busy
-   * tenant counts as heavy until a turn accepts none.
+   * tenant counts as heavy until an iteration accepts none.
    */
   noteConnection(): void {
     this.#iterationsSinceConnection = 0;
@@ -176,7 +176,7 @@ class ThreadTime {
     }
   }
 
-  /** This costs a whole step if work waits. Otherwise, a team with tiny steps could take every turn. */
+  /** This costs a whole step if work waits. Otherwise, a team with tiny steps could take every iteration. */
   #endStepsEarly(): void {
     if (this.#step !== undefined && this.hasWaiters && this.#stepsEndAtMs > 0)
       this.#step.account.recentMs += this.#step.beganAtMs + stepMs - this.#nowMs;

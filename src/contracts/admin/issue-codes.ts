@@ -59,7 +59,7 @@ export const issueCodes = {
   'data.searching': problem('The store is searching for blocks that have lost copies.', 'Wait for the result.', {
     per: [],
   }),
-  'data.not_collected': problem('Deleted data still occupies space.', 'Remove the obstacle that the message names.'),
+  'data.not_collected': problem('Deleted data still occupies space.', 'Fix the cause that the message names.'),
   'data.mass_deletion': problem('A bucket has lost many of its objects.', 'Run `copyset undo`.', {
     alert: 'critical',
     after: '0m',
@@ -445,7 +445,7 @@ export const issueCodes = {
   ),
   'replication.unprotected': problem(
     'A bucket in a protected pair of sites has no standby.',
-    'Remove the obstacle that the message names, or let the bucket opt out.',
+    'Fix the cause that the message names, or let the bucket opt out.',
     { alert: 'critical', after: '5m', see: 'protect-a-pair.md#new-and-deleted-buckets' },
   ),
   'replication.dropped': problem(

@@ -16,7 +16,7 @@ async function start() {
   return services;
 }
 
-test("a team's questions take turns, and those of another team pass them", async () => {
+test("a team's questions run one after another, and those of another team pass them", async () => {
   const { checkpoints } = await start();
   const answered: string[] = [];
   const ask = async (team: string) => {

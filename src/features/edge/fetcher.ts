@@ -69,7 +69,9 @@ export class Fetcher {
   /** The bytes of downloads whose blocks were cached when the download began. */
   fromDiskBytes = 0;
   readonly #options: FetcherOptions;
-  /** Teams take turns here, because the downloader serves in order. Small blocks do not wait for a large model. */
+  /**
+   * Teams are queued fairly here, because the downloader serves in order. Small blocks do not wait for a large model.
+   */
   readonly #permits: Readonly<Record<'small' | 'large', TeamSemaphore>>;
   /** Each team waits for its own permit, and then shares the transfer with the others. */
   readonly #fromSite: RunningFetches<Uint8Array | undefined>;

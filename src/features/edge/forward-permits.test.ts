@@ -28,7 +28,7 @@ function burst(requests: readonly Sent[], replyMs: number) {
 
 const many = (count: number, sent: Sent = { team: 'user:a' }) => Array<Sent>(count).fill(sent);
 
-test('a burst of reads takes turns in order, and only what exceeds the queue is refused', async () => {
+test('a burst of reads is served in order, and only what exceeds the queue is refused', async () => {
   const timesMs = Array.from({ length: 64 + 2_048 }, (_, at) => 10 * Math.floor(at / 64));
   expect(await burst(many(timesMs.length + 1), 10)).toEqual([...timesMs, 'busy']);
 });

@@ -45,7 +45,8 @@ export class RunningFetches<T> {
       return await raceAbort(run.result, signal);
     } catch (error) {
       // The other caller may have named a version that has since been deleted, while this caller's has the same block.
-      // Another member may even have lied. So callers take turns in their order, and each fails only in its own turn.
+      // Another member may even have lied. So callers try one after another, and each fails only if its own attempt
+      // fails.
       if (running === undefined || !isCopysetError(error, 'block.unavailable', 'request.aborted')) throw error;
     } finally {
       run.callers -= 1;

@@ -66,7 +66,7 @@ export class Delivery {
       this.#teams = new Map((await namesIn(kv, eventsFor(name), call)).map((team) => [team, deliveryOf(team)]));
       return [...this.#teams].map(([team, delivery]) => ({ team, run: () => deliver(delivery) }));
     };
-    // The teams take turns for each request instead, so that one which pauses after a failure holds nothing.
+    // The teams get a permit for each request instead, so that one which pauses after a failure holds nothing.
     const teamsAtOnce = Number.POSITIVE_INFINITY;
     return runTeamTasks({ clock, findTasks, pauseMs: pollMs, teamsAtOnce }, { ...call, ...control });
   }

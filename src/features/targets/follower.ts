@@ -57,7 +57,7 @@ export class Follower {
   #scansAgain: boolean;
   #job: ShownJob | undefined;
   #retries: { readonly from?: Uint8Array; readonly atMs: number } = { atMs: 0 };
-  /** An operator asks for a scan after removing an obstacle, so no retry waits for its time in the first pass. */
+  /** An operator asks for a scan after fixing a problem, so no retry waits for its time in the first pass. */
   #areAllRetriesDue: boolean;
 
   constructor(deps: FollowerDependencies, target: TargetRecord, backlog: Backlog, stored: TargetProgress | undefined) {

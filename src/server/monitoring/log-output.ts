@@ -1,7 +1,7 @@
 /**
- * Writes the log and the audit log to one stream, which may be slow, full or closed. Lines wait in queues that take
- * turns: one for the log, one for notes, and one for each room of the audit log. A line leaves its queue only when the
- * stream has taken it. What happens when a queue is full depends on its kind:
+ * Writes the log and the audit log to one stream, which may be slow, full or closed. Lines wait in queues that are
+ * served round-robin: one for the log, one for notes, and one for each room of the audit log. A line leaves its queue
+ * only when the stream has taken it. What happens when a queue is full depends on its kind:
  *
  * - Lines of the log are dropped and counted.
  * - Notes are summed up.
@@ -44,7 +44,7 @@ export class LogOutput implements AuditLog {
   droppedLines = 0;
   readonly #clock: Clock;
   readonly #send: Send;
-  /** The queues that have lines, in the order of their turns. */
+  /** The queues that have lines, in the order in which they are served. */
   readonly #queues = new Map<QueueName, Queue>();
   readonly #sums = new NoteSums((entry) => this.#offer('notes', this.#lineOf(entry)));
   /** What each room has moved by `overflow`, and the space that was left at its last call. */

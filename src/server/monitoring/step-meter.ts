@@ -1,5 +1,5 @@
 /**
- * Measures how long the main thread works without a turn for timers, such as the one that renews the lease. It counts
+ * Measures how long the main thread works without running timers, such as the one that renews the lease. It counts
  * CPU time, so a busy machine does not lengthen a step, as it would with Node's `monitorEventLoopDelay`.
  */
 import { channel } from 'node:diagnostics_channel';

@@ -38,7 +38,7 @@ function delayingPorts(clock: Clock, random: Random, kinds: string[]): readonly 
 async function startSite(seed: number, kinds: string[]) {
   const [time, random] = [new SimTime(), seededRandom(seed)];
   const clock = time.clock();
-  // An outbox sends after a real turn of the event loop, during which simulated time must not leap.
+  // An outbox sends after a real iteration of the event loop, during which simulated time must not leap.
   const tick = () => clock.timer(50, tick);
   tick();
   const blockMemory = new BlockMemory({ budgetBytes: 8 * MiB, poisons: true });

@@ -134,8 +134,9 @@ export class Stamps {
   }
 
   /**
-   * Chooses one of `count` records for a commit, where `count` is a power of two. The node's commits take turns, so
-   * that concurrent ones get different records. Nodes take steps of different sizes, so that two do not keep colliding.
+   * Chooses one of `count` records for a commit, where `count` is a power of two. The node's commits use them
+   * round-robin, so that concurrent ones get different records. Nodes take steps of different sizes, so that two do not
+   * keep colliding.
    */
   nextTurn(count: number): number {
     return (this.nodeNumber + this.#iterations++ * (2 * this.nodeNumber + 1)) % count;

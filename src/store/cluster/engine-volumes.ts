@@ -73,8 +73,8 @@ export class EngineVolumes {
   readonly #cutOff = new Durations<string>();
   #order: ReadonlyMap<VolumeId, readonly string[]> = new Map();
   /**
-   * The volumes that were handed to this node. It may open them out of turn. Invariant: after `update`, the set has no
-   * volume that this node holds.
+   * The volumes that were handed to this node. It may open them regardless of the opening order. Invariant: after
+   * `update`, the set has no volume that this node holds.
    */
   readonly #granted = new Set<VolumeId>();
   /** When this node last handed over each volume. It does not take such a volume back at once. */

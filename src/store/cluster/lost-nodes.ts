@@ -89,7 +89,7 @@ export class LostNodes {
     this.#lastRoundMs = deps.clock.monotonicMs();
   }
 
-  /** The nodes that are down and have not been given up. Only the coordinator knows the obstacles. */
+  /** The nodes that are down and have not been given up. Only the coordinator knows the reasons. */
   get absences(): Absence[] {
     return [...this.#watched].map(([node, { downMs, reason }]) =>
       reason === undefined ? { node, lostInMs: Math.max(0, this.#lostAfterMs - downMs) } : { node, obstacle: reason },

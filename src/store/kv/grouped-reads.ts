@@ -1,7 +1,7 @@
 /**
  * Batches the small reads that are requested in the same iteration of the event loop into one round trip. Only a few
  * calls run at a time. Further reads wait here, where their timeout has not begun, and form larger groups. Teams
- * take turns for the places in a group.
+ * get the places in a group round-robin.
  */
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { afterTurn } from '../../base/clock.ts';

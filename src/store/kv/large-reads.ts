@@ -1,6 +1,7 @@
 /**
  * Lets only a few large reads run at a time. More would not finish sooner, but would reach the database's timeout
- * together, and their answers would hold the thread. Teams take turns, and the server's own work is one more team.
+ * together, and their answers would hold the thread. Teams are served fairly, and the server's own work is one more
+ * team.
  */
 import { type CallOptions, LinkedAbort, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';

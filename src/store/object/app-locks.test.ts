@@ -115,7 +115,7 @@ test('further keys do not give a team ever more locks', async () => {
   await acquire('quiet', 'f');
 });
 
-test('a team gets no more turns for its grants by using many keys', async () => {
+test('a team gets no larger share of the grants by using many keys', async () => {
   const { store } = await start();
   const acquire = (team: string, name: string) =>
     runForTeam(team, () => store.acquireLock({ ...job, name }, { accessKey: name }));

@@ -100,8 +100,8 @@ export class FramedSocket {
   }
 
   /**
-   * Queues a frame. The frames of one turn of the event loop are written together. `onDone` is called when the body is
-   * no longer read, because it was written or the connection was closed.
+   * Queues a frame. The frames of one iteration of the event loop are written together. `onDone` is called when the
+   * body is no longer read, because it was written or the connection was closed.
    */
   send(frame: Frame, onDone?: () => void): void {
     if (this.#isClosed) {

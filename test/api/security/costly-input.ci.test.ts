@@ -1,6 +1,6 @@
 /**
- * Node reads 2 MiB from a socket in one turn of the event loop, unless the connection's budget stops it. No machine
- * handles half as much of these inputs within that budget, and a slow one only reads less.
+ * Node reads 2 MiB from a socket in one iteration of the event loop, unless the connection's budget stops it. No
+ * machine handles half as much of these inputs within that budget, and a slow one only reads less.
  */
 import { createCipheriv, createHmac } from 'node:crypto';
 import { once } from 'node:events';
@@ -37,7 +37,7 @@ function open(port: number): Socket {
   return socket;
 }
 
-/** Sends the flood, and checks how much of it this thread reads in each turn. */
+/** Sends the flood, and checks how much of it this thread reads in each iteration. */
 async function expectShortIterations(socket: Socket, { bulk, flood }: { bulk: Buffer; flood: Buffer }): Promise<void> {
   // Cheap bytes come first, because the kernel's buffers begin too small to hold a flood.
   const goal = readBytes() + bulk.length;
@@ -115,7 +115,7 @@ async function openRefusedTls(port: number): Promise<{ socket: Socket; records: 
   return { socket, records };
 }
 
-describe.runIf(existsSync(statistics))('one turn reads little', () => {
+describe.runIf(existsSync(statistics))('one iteration reads little', () => {
   describe('in the HTTP server', () => {
     test('of the tiny chunks of a refused request', async () => {
       await using s3Api = await startTestS3Api({ limits });

@@ -198,7 +198,7 @@ async function checkWritable(world: World, view: View, random: Random): Promise<
 
 /**
  * Faults may make any request fail. Without this check, a store that refuses all of one kind would pass. A short run
- * may also have ended before an action had its turn.
+ * may also have ended before an action was tried.
  */
 async function checkActions(world: World, copies: readonly Session[], random: Random): Promise<void> {
   const { timeline, tenants } = world;

@@ -21,7 +21,7 @@ import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { insist } from './reader.ts';
 
-/** The recovery has failed if no obstacle has come or gone for this long, or if it takes three times as long. */
+/** The recovery has failed if no blocker has come or gone for this long, or if it takes three times as long. */
 const patienceMs = 100_000;
 /** Most problems end by themselves, so the operator waits this long before each remedy. */
 const hesitationMs = 10_000;

@@ -110,7 +110,7 @@ export async function runClients(world: World, random: Random, signal: AbortSign
   await Promise.all(running.keys());
 }
 
-/** Each action has its turn, and goes to one copy of a bucket after the other. */
+/** The actions run round-robin, and each goes to one copy of a bucket after the other. */
 function dealAction(world: World, random: Random) {
   const { deployment, tenants, history } = world;
   const { buckets } = deployment.plan;

@@ -28,7 +28,7 @@ function cycle<Card>(cards: readonly Card[], round: number): Card {
 }
 
 /**
- * Every variant, place and moment gets a turn, but not every combination of them. To save time, a fault that has places
+ * Every variant, place and moment is used, but not every combination of them. To save time, a fault that has places
  * deals all its variants and moments only in its first drill.
  */
 function circumstancesOf(fault: Fault, deployment: DeploymentPlan, isFirst: boolean): Circumstances[] {

@@ -58,7 +58,7 @@ test.for([
   expect(await metricsOf(site)).toContain(`copyset_hub_fetched_bytes_total ${weights.byteLength}\n`);
 });
 
-test('a client hears from a fetch that waits for its turn', async () => {
+test('a client hears from a fetch that is queued', async () => {
   await using site = await startMirror(upstream, { hubRefreshMs: 0 });
   const reader = readerOf(site);
   const contents = Array.from({ length: 9 }, (_, at) => weights.subarray(at, MiB + at + 1));

@@ -10,7 +10,7 @@ import { runInNewContext } from 'node:vm';
 import { isMainThread } from 'node:worker_threads';
 
 export type Cost = {
-  /** The most CPU time between two turns of the timers. */
+  /** The most CPU time between two runs of the timers. */
   readonly stepMs: number;
   /** The growth of the objects and buffers that survive a garbage collection. It can be too low by `slackMiB`. */
   readonly heldMiB: number;

@@ -33,7 +33,7 @@ const writers: readonly Route[] = [
 const edgeReader: Route = { bucket: 'models', members: ['edge'], mayWait: true };
 
 const longestWaitMs = 120_000;
-/** Each client pauses this long after a turn, so that a small machine can keep up. */
+/** Each client pauses this long after a round, so that a small machine can keep up. */
 const pauseMs = 2_000;
 /** Every phase has at least this many requests after its last restart. */
 const finalRequests = 20;

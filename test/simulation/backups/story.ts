@@ -38,7 +38,7 @@ import { Jobs, pauseMs } from './jobs.ts';
 import { keys, newContents, Store } from './store.ts';
 
 /**
- * Any call can pause, but a race needs pauses before particular steps. So the seeds take turns with these settings.
+ * Any call can pause, but a race needs pauses before particular steps. So the seeds cycle through these settings.
  * With few contents there is little garbage, and a backup survives the prunings that run during its pause. `together`
  * is the share of steps that all stores take at once, which leaves blocks in several packs.
  */

@@ -46,7 +46,7 @@ export class Network {
   flipRate = 0;
   /** The rate at which one answer carries blocks. */
   bytesPerSecond = Number.POSITIVE_INFINITY;
-  /** The rate that all answers with blocks share. They take turns. */
+  /** The rate that all answers with blocks share. They are sent one at a time. */
   sharedBytesPerSecond = Number.POSITIVE_INFINITY;
   /** The number of bytes that answers with blocks have carried. */
   blockBytes = 0;

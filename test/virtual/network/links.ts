@@ -140,7 +140,7 @@ function occupy(machine: VirtualMachine, direction: 'in' | 'out', bytes: number)
   return link.busyUntilMs[direction] - nowMs();
 }
 
-/** The bytes that a connection sends at once. On a slow link they take 10 ms, so that others get their turn. */
+/** The bytes that a connection sends at once. On a slow link they take 10 ms, so that others can send in between. */
 export function burstBytes(from: VirtualMachine, to: VirtualMachine): number {
   const rateOf = (machine: VirtualMachine) => slowLinks.get(machine)?.bytesPerMs ?? Number.POSITIVE_INFINITY;
   return Math.min(65_536, Math.ceil(10 * Math.min(rateOf(from), rateOf(to))));

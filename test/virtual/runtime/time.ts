@@ -6,7 +6,7 @@ import { after, current, nowMs, type ScheduledEvent } from '../scheduler.ts';
 
 /** Every simulation begins at noon on a Monday. */
 const beginningMs = Date.UTC(2027, 0, 4, 12);
-/** A turn of the event loop takes some time, or a program that polls in each turn would stop the clocks. */
+/** An iteration of the event loop takes some time, or a program that polls in each iteration would stop the clocks. */
 const iterationMs = 0.01;
 
 type Callback = (...args: unknown[]) => void;

@@ -127,7 +127,7 @@ export class FormReader {
   }
 }
 
-/** The parser does no I/O, so it has reported everything by the end of this turn of the event loop. */
+/** The parser does no I/O, so it has reported everything by the end of this iteration of the event loop. */
 function parserIsIdle(): Promise<void> {
   return new Promise(afterTurn);
 }

@@ -40,7 +40,7 @@ async function start(limits: Partial<S3Limits>) {
   return { s3, busy, other, status, hang, release: gate.resolve };
 }
 
-test('requests wait for their turn, and only those beyond the queue of their team are refused', async () => {
+test('requests wait in order, and only those beyond the queue of their team are refused', async () => {
   const { s3, busy, other, status, release } = await start({ maxWaitersOfTeam: 3 });
   const puts = [0, 1, 2, 3].map((at) => status(busy, { method: 'PUT', target: `/bucket/${at}`, body: 'data' }));
   expect(await Promise.race(puts)).toBe(503);

@@ -26,7 +26,10 @@ import type { BodySink, Transport } from './transport.ts';
 
 /** A copy that may be paced counts as load for this long, because most copies rewrite nothing and never wait. */
 const copyLoadMs = 1000;
-/** This keeps a turn of the event loop short, however many clients are ready. A heartbeat needs several turns. */
+/**
+ * This keeps an iteration of the event loop short, however many clients are ready. A heartbeat needs several
+ * iterations.
+ */
 const requestsPerIteration = 64;
 
 type QueueOptions = Pick<HttpServerOptions, 'clock' | 'limits' | 'waiting'>;
@@ -37,8 +40,8 @@ export type Queues = {
   readonly arrivals: Turnstile;
   readonly load: LoadLimiter;
   /**
-   * Requests that need no I/O would otherwise start each other, and empty the load limiter's queue in one turn. They
-   * do not use `arrivals` again, because they would hold their permits behind a crowd of new requests.
+   * Requests that need no I/O would otherwise start each other, and empty the load limiter's queue in one iteration.
+   * They do not use `arrivals` again, because they would hold their permits behind a crowd of new requests.
    */
   readonly afterLoad: Turnstile;
   readonly urgent: TeamQueue;

@@ -82,19 +82,19 @@ async function saturate(teams: readonly string[], msPerRecord?: number) {
   return { firstIterationMs: iterationsMs[0], longestIterationMs: Math.max(...iterationsMs.slice(1)), shares };
 }
 
-test('one upload lets the event loop turn often, and its team pays for all work', async () => {
+test('one upload yields to the event loop often, and its team pays for all work', async () => {
   const { longestIterationMs, shares } = await saturate(['a']);
   expect(longestIterationMs).toBeLessThan(3);
   expect(shares).toEqual({ a: 1 });
 });
 
-test('a team with many uploads neither makes turns long nor displaces a team with few', async () => {
+test('a team with many uploads neither makes iterations long nor displaces a team with few', async () => {
   const { longestIterationMs, shares } = await saturate([...Array(64).fill('many'), ...Array(4).fill('few')]);
   expect(longestIterationMs).toBeLessThan(15);
   expect(shares.few).toBeGreaterThan(0.3);
 });
 
-test('costly bodies that arrive together get only a slice each, once the turn has no allowance left', async () => {
+test('costly bodies that arrive together get only a slice each, once the iteration has no allowance left', async () => {
   const { firstIterationMs } = await saturate(Array(64).fill('a'), 2);
   expect(firstIterationMs).toBeLessThan(64);
 });

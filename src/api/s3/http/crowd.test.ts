@@ -6,7 +6,7 @@ import { currentTeam } from '../../../base/teams/current-team.ts';
 import { type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { MemoryKv } from '../../../store/kv/memory/memory-kv.ts';
 
-test('one turn of the event loop answers only some of the clients that are ready', async () => {
+test('one iteration of the event loop answers only some of the clients that are ready', async () => {
   await using s3 = await startTestS3Api();
   const connections = await Promise.all(Array.from({ length: 300 }, () => s3.connect()));
   const ask = { method: 'HEAD', target: '/bucket' };
@@ -22,7 +22,7 @@ test('one turn of the event loop answers only some of the clients that are ready
   expect(new Set(s3.records.map(({ status }) => status))).toEqual(new Set([200]));
 });
 
-test('requests read the catalog in the turn of their team', async () => {
+test('requests read the catalog in the time slice of their team', async () => {
   const inner = new MemoryKv({ random: seededRandom(1) });
   const teams = new Set<string | undefined>();
   const range: Kv['range'] = (query, options) => {

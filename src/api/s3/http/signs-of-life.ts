@@ -92,7 +92,7 @@ export class SignsOfLife implements BodySink {
     this.#cancelTimer();
   }
 
-  /** Returns a promise only if the transport does, because the caller takes that for a turn of the event loop. */
+  /** Returns a promise only if the transport does, because the caller takes that for an iteration of the event loop. */
   send(piece: Uint8Array): Promise<void> | undefined {
     this.#missingBytes -= piece.byteLength;
     const bytes = piece.byteLength < reserveBytes ? Buffer.concat([this.#take(reserveBytes), piece]) : piece;

@@ -155,7 +155,7 @@ test('an object with full metadata keeps it, and is refreshed and deleted', asyn
   await expectEqual({ deleted: 1 });
 });
 
-test('imports of one prefix take turns, so the source sends each object once', async () => {
+test('imports of one prefix run one at a time, so the source sends each object once', async () => {
   await source.putObjects({ a: 'a' });
   const attempts = () => target.proxy.asked.filter(({ method }) => method === 'POST').length;
   source.proxy.before = async () => reads().length > 0 && until('all imports ask for the lock', () => attempts() >= 3);

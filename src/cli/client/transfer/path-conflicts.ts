@@ -14,7 +14,7 @@ export async function filesInTheWay(path: string): Promise<readonly string[] | u
     if (found === undefined) continue;
     if (at !== path) return found.isFile() ? [at] : undefined;
     if (!found.isDirectory()) return undefined;
-    // If the directory is unreadable, the download is not postponed. It fails and reports the directory as an obstacle.
+    // If the directory is unreadable, the download is not postponed. It fails and reports the directory as a conflict.
     const entries = await readdir(path, { recursive: true, withFileTypes: true }).catch(() => undefined);
     return entries?.filter((entry) => !entry.isDirectory()).map((entry) => join(entry.parentPath, entry.name));
   }

@@ -4,7 +4,7 @@
  *
  * 1. It calls `read` at the seeder. If the seeder lacks the block, it calls `load` and then `read` again.
  * 2. It verifies the bytes against the block's name, and keeps a copy.
- * 3. If the seeder fails, it turns to the next member. When its own turn comes, or three have failed, it acts as
+ * 3. If the seeder fails, it turns to the next member. When it is next in rank itself, or three have failed, it acts as
  *    seeder.
  *
  * A seeder tries `read` at the best other member, which may be the former seeder, and then asks the site.

@@ -58,8 +58,8 @@ function invalid(message: string): CopysetError {
 
 /**
  * Returns the record after a report, or undefined if the report is ignored. A new address counts at once, because a pod
- * gets one with every start. Machines that share a name take turns only every ten seconds, because each turn sends the
- * list to all members.
+ * gets one with every start. Machines that share a name replace each other only every ten seconds, because each change
+ * sends the list to all members.
  */
 export function nextRecord(known: MemberRecord | undefined, { info, report }: MemberReport): MemberRecord | undefined {
   const record = { info, report, isSilent: false, formerAddresses: [] };

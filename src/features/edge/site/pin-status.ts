@@ -77,7 +77,7 @@ const explanations: Readonly<Record<UnmetPinReason, (names: string) => string>> 
   gone: (names) => `The fleet no longer has ${names}; start the edge there, or warm up again with other --machines.`,
 };
 
-/** Returns a sentence for each kind of obstacle. */
+/** Returns a sentence for each reason. */
 export function explainUnmet({ unmet }: SitePinStatus): string {
   const groups = [...Map.groupBy(unmet, ({ obstacle }) => obstacle)];
   return groups.map(([kind, each]) => explanations[kind](printNames(each.map(({ machine }) => machine)))).join(' ');
@@ -90,7 +90,7 @@ export function printNames(names: readonly string[]): string {
   return names.slice(0, maxPrintedNames).join(', ') + rest;
 }
 
-/** These obstacles have warnings of their own, and are no reason to remove a pin. */
+/** These reasons have warnings of their own, and do not justify removing a pin. */
 const warnedElsewhere: readonly UnmetPinReason[] = ['silent', 'duplicate', 'unreachable'];
 
 export function warnAboutPins({ name, pins = [] }: EdgeStatus): Issue[] {

@@ -43,7 +43,7 @@ export async function judgePair(
   const named = nameBuckets(missing.map(({ name }) => ({ bucket: name })));
   const text = (offer: Offer) =>
     `Site ${site} does not protect ${named}, which will not fail over if this site is lost. ` +
-    (reason === undefined ? '' : `The obstacle for s3://${first.name}: ${reason} `) +
+    (reason === undefined ? '' : `The reason for s3://${first.name}: ${reason} `) +
     `Each bucket gets its standby by itself as soon as that is possible. To go without, run ${offer(optOut(first))}.`;
   issues.push(issue('replication.unprotected', { site, buckets: missing.map(({ name }) => name) }, text));
   return { issues, optedOut, degradation };

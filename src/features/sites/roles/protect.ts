@@ -77,7 +77,10 @@ export async function whyUnprotected(deps: SiteParts, bucket: BucketRecord, opti
   return error === undefined || error.code === 'conflict' ? undefined : error.message.replace(/\.?$/, '.');
 }
 
-/** Resolves with the obstacle if there is one. It gives way to any change of the roles since the bucket was read. */
+/**
+ * Resolves with the reason if the bucket cannot be protected. It gives way to any change of the roles since the bucket
+ * was read.
+ */
 async function protect(
   deps: SiteParts,
   bucket: BucketRecord,

@@ -14,7 +14,7 @@ type Share = { running: number; readonly waiting: Set<() => void> };
 export class ThreadShares {
   /** The disks that have running calls, by their root. */
   readonly #shares = new Map<string, Share>();
-  /** The disks that have waiting calls. They take turns in this order. */
+  /** The disks that have waiting calls. They are served round-robin in this order. */
   readonly #queue = new Set<Share>();
   #shared = 0;
 

@@ -132,7 +132,10 @@ export class Comparison {
     }
   }
 
-  /** A member applies no commits while it hashes. They take turns, with a pause in which nodes renew their leases. */
+  /**
+   * A member applies no commits while it hashes. They hash one at a time, with a pause in which nodes renew their
+   * leases.
+   */
   async #hashEach(): Promise<Map<Party, HashKVResponse>> {
     const { clock, signal } = this.#options;
     const [call, request] = [generated(Maintenance.method.hashKV), { revision: BigInt(this.revision) }];

@@ -91,7 +91,7 @@ export function generated<I extends DescMessage, O extends DescMessage>(
 const channelOptions = {
   'grpc.max_receive_message_length': 128 * MiB,
   'grpc.enable_channelz': 0,
-  // With the default of 64 KiB, a page would need many turns of a busy event loop.
+  // With the default of 64 KiB, a page would need many iterations of a busy event loop.
   'grpc-node.flow_control_window': 2 ** 20,
   'grpc.max_send_message_length': -1,
   'grpc.keepalive_time_ms': 10_000,

@@ -109,7 +109,7 @@ describe.skipIf(missing !== undefined)('etcd', () => {
     await refused(open({ prefix: utf8('') }), 'request.invalid');
   });
 
-  test('commits and reads of one turn travel together; those that touch the same key do not', async () => {
+  test('commits and reads of one iteration travel together; those that touch the same key do not', async () => {
     const kv = await open();
     const commits = (keys: readonly string[]) => Promise.all(keys.map((key) => kv.commit({ put: [put(key, key)] })));
     const apart = await commits(['a', 'b', 'c']);

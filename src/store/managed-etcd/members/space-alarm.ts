@@ -1,7 +1,7 @@
 /**
  * Frees a member that has reached etcd's quota, although the driver stops ordinary commits earlier. etcd then refuses
  * every put, so no node has a lease and there is no coordinator. Each node therefore acts alone. The members need not
- * take turns, because the site serves nothing meanwhile.
+ * wait for each other, because the site serves nothing meanwhile.
  */
 import type { Round } from '../../../base/jobs/runner.ts';
 import type { ManagedNode } from '../managed-node.ts';

@@ -121,7 +121,7 @@ async function exchange(node: ManagedNode, others: readonly Place[], call: CallO
   });
 }
 
-/** Each change of the file repeats the decision, because other news may have arrived while it waited for its turn. */
+/** Each change of the file repeats the decision, because other news may have arrived while it was queued. */
 async function hear(node: ManagedNode, news: News): Promise<void> {
   const reaction = reactTo(standingOf(node.file), news, node.self.id);
   if (reaction !== 'follow' && isFromForgotten(node.file, news)) return;

@@ -91,7 +91,7 @@ export class Sweep {
     try {
       for await (const { items, trash } of this.#batches()) {
         const batch = this.#sweep(items, trash);
-        batch.catch(() => undefined); // The failure is thrown when the batch has its turn.
+        batch.catch(() => undefined); // The failure is thrown when the batch is awaited.
         running.push(batch);
         if (running.length === batchesAtOnce) await this.#propose((await running.shift()) ?? []);
       }

@@ -34,7 +34,7 @@ const strideBytes = tileBytes + 64;
 const outputAt = (output: number) => 2048 + output * strideBytes;
 const inputAt = (input: number) => outputAt(maxOutputs + input);
 
-/** Other requests get their turn after this much input. */
+/** Other requests may run after this much input. */
 export const bytesPerSlice = 8 * MiB;
 const bytesPerYield = MiB;
 const yieldsPerSlice = 24;

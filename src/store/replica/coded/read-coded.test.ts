@@ -107,7 +107,7 @@ describe('a read', () => {
       abort.abort();
       await reading;
       await setImmediate();
-      expect(storage.context.blockMemory.usedBytes, `after ${ticks} turns`).toBe(0);
+      expect(storage.context.blockMemory.usedBytes, `after ${ticks} ticks`).toBe(0);
     }
   });
 

@@ -131,7 +131,8 @@ describe('a coded write', () => {
   test('counts all fragments in the backlog of a slow volume', async () => {
     const { storage, fragment, holdPut, write } = await sealedBlock('2+2', 16 * MiB);
     holdPut(0);
-    // Encoding this block takes several turns of the event loop, in which the simulated time needs something to do.
+    // Encoding this block takes several iterations of the event loop, in which the simulated time needs something to
+    // do.
     for (let iteration = 0; iteration < 10; iteration++) void storage.context.clock.sleep(iteration);
     await write();
     expect(backlogOf(fragment(0).volume).isFull).toBe(true);

@@ -97,7 +97,7 @@ test.each([
     void spread(disks.slice(0, after), disks.slice(after)).then(() => {
       isDone = steps > 0;
     });
-    // Each call of a disk in memory takes a few turns of the microtask queue.
+    // Each call of a disk in memory takes a few ticks of the microtask queue.
     for (let step = 0; step < 3 * steps; step++) await Promise.resolve();
     const wasDone: boolean = isDone;
     const rebooted = disks.map((disk) => disk.powerCut(seededRandom(++seed)));

@@ -48,7 +48,7 @@ test('an opening can be aborted while it sorts one partition, and then releases 
   expect(steps).toBe(50);
 });
 
-test('scans of the index take turns, and the current fingerprint needs none', async () => {
+test('scans of the index run one step at a time, and the current fingerprint needs none', async () => {
   const volume = await openFileVolume(options());
   onTestFinished(() => volume.close());
   const { contents } = volume;

@@ -1,4 +1,7 @@
-/** Divides the work on an index into steps. All volumes of a process take turns, so 24 disks delay no more than one. */
+/**
+ * Divides the work on an index into steps. All volumes of a process share one queue of steps, so 24 disks delay no more
+ * than one.
+ */
 
 import { Steps } from '../../../base/async/steps.ts';
 import { afterTurn, type Clock } from '../../../base/clock.ts';

@@ -153,7 +153,7 @@ export const catalog: Topic = {
         const { guest, fixture, later, switchTo } = await restoredCatalog(desk);
         await guest.start();
         await guest.refused('catalog accept-old', /"accepted":false/);
-        // Garbage collection would have several turns in this time.
+        // Garbage collection would run several times in this time.
         await sleep(15_000);
         await switchTo('etcd');
         await guest.start();

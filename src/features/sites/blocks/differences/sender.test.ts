@@ -28,7 +28,7 @@ test('a peer with many calls does not make another wait for all of them', async 
   const sender = new DifferenceSender('always', systemClock);
   const started: string[] = [];
   const encodeFor = (each: typeof peer) => {
-    // The encoder reads `buffer` when the unit gets its turn. The order in which units end depends on the threads.
+    // The encoder reads `buffer` when it reaches the unit. The order in which units end depends on the threads.
     const get = () => started.push(each.name) && content.buffer;
     return runForTeam(each.name, () =>
       sender.encoderFor(base, {})(Object.defineProperty(content.slice(), 'buffer', { get }), unit),

@@ -229,7 +229,7 @@ export class Attachments {
     return await this.#tryPlace('check', record, options);
   }
 
-  /** Resolves with the obstacle if the record is a target, and the step fails. */
+  /** Resolves with the reason if the record is a target, and the step fails. */
   async #tryPlace(step: keyof TargetChecks, { target }: AttachmentRecord, options: CallOptions) {
     if (target === undefined) return undefined;
     if (this.#targets === undefined) throw new CopysetError('not_serving', 'The site is starting');

@@ -241,7 +241,7 @@ export class BlockCallers {
     const { clock, whyUnfit, limitOf } = this.#options;
     const { share } = account;
     const { method, isSmall } = decodeBlockCall(fields);
-    // An edge can make thousands of calls at once, so even their first steps take turns.
+    // An edge can make thousands of calls at once, so even their first steps are scheduled fairly.
     const steps = new Steps(clock);
     if (steps.isPauseDue()) await steps.pause({ signal });
     const caller = this.#check(proof);

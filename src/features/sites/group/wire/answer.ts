@@ -82,7 +82,7 @@ export async function answerCall(request: IncomingMessage, response: ServerRespo
 
 /**
  * Drops the rest of a refused message. The connection counts as idle, so this cannot go on for long. Decrypting takes
- * time too, so each piece waits for a turn of the caller's team.
+ * time too, so each piece waits for a time slice of the caller's team.
  */
 function dropRest(request: IncomingMessage, team: string, clock: Clock): void {
   request.removeAllListeners('readable').resume();
@@ -160,7 +160,7 @@ async function sendAnswer(call: Call, answering: Answering, { method, message, u
   const { request, caller } = call;
   const { signal } = call.patience;
   const { clock } = answering;
-  // An edge can make thousands of calls at once, so even their first steps take turns.
+  // An edge can make thousands of calls at once, so even their first steps are scheduled fairly.
   const steps = currentTeam() === serverTeam ? undefined : new Steps(clock);
   if (steps?.isPauseDue()) await steps.pause({ signal });
   for await (const piece of method.answer(caller.peer, message, {

@@ -24,7 +24,7 @@ type AnswerOptions = CallOptions & { readonly isSmall?: boolean | undefined };
 export class BlockShare {
   readonly #pool: Semaphore;
   readonly #bandwidth: Bandwidth;
-  /** Small answers have their own memory and turns. `enter` limits the number of waiting calls. */
+  /** Small answers have their own memory and queue. `enter` limits the number of waiting calls. */
   readonly #small = queuesWith(ownBytes.small);
   readonly #large = queuesWith(ownBytes.large);
   readonly #unread = new Semaphore('memory for unread blocks', unreadBytes, 0);
