@@ -23,7 +23,7 @@ type UrlSettings = Pick<ServerOptions, 'console' | 'consoleUrl'>;
 /** The console's sessions and links are sealed with these. */
 type Secrets = { readonly account: ServerAccount; readonly dataKey: Uint8Array | undefined };
 
-export type ConsoleParts = Secrets &
+export type ConsoleDependencies = Secrets &
   Pick<ServiceSources, 'storage' | 'sites'> & {
     readonly monitoring: Monitoring;
     /** The URL of the S3 API. */
@@ -31,7 +31,7 @@ export type ConsoleParts = Secrets &
     readonly options: UrlSettings & Pick<ServerOptions, 's3Url' | 'region' | 'signOn'>;
   };
 
-type ConsoleServiceParts = Secrets & {
+type ConsoleServiceDependencies = Secrets & {
   readonly traffic: Monitoring['traffic'];
   /** Undefined for a store on one machine. */
   readonly node: string | undefined;
@@ -56,7 +56,7 @@ export function consoleAddressOf({
 
 /** Returns undefined if the console is turned off. */
 export function connectConsole(
-  { account, dataKey, storage, sites, monitoring, endpoint, options }: ConsoleParts,
+  { account, dataKey, storage, sites, monitoring, endpoint, options }: ConsoleDependencies,
   access: KeyGateOptions,
   roles: RoleService,
 ): AdminOptions['browsers'] {
@@ -98,8 +98,8 @@ export function connectConsole(
   };
 }
 
-export function consoleService(parts: ConsoleServiceParts): ConsoleService {
-  const { account, dataKey, traffic, node, adminUrl, options } = parts;
+export function consoleService(deps: ConsoleServiceDependencies): ConsoleService {
+  const { account, dataKey, traffic, node, adminUrl, options } = deps;
   return {
     traffic: async () => ({ ...traffic.recent(), node }),
     createConsoleLink: async ({ minutes = defaultLinkMinutes }) => {

@@ -12,10 +12,10 @@ import { type Credentials, catalogKeys, storeCredentials } from '../store/access
 import { createObjectStore } from '../store/object/object-store.ts';
 import type { Storage } from '../store/startup/storage.ts';
 import { guardPaths, type PlaceSettings } from './allowed-directories.ts';
-import { type ConsoleParts, connectConsole } from './connect-console.ts';
+import { type ConsoleDependencies, connectConsole } from './connect-console.ts';
 import type { ServerOptions } from './running-server.ts';
 
-type AdminDependencies = ConsoleParts & {
+type AdminDependencies = ConsoleDependencies & {
   readonly storage: Pick<Storage, 'registry'>;
   readonly service: AdminService;
   readonly consoleAddress: ConsoleAddress;

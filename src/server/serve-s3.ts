@@ -56,16 +56,16 @@ type ServeS3Options = {
 };
 
 /** A site and an edge both need these parts to serve their clients. */
-type ClientParts = Pick<ServeS3Options, 'monitoring' | 'limits' | 'blockThreads'> & {
+type ClientDependencies = Pick<ServeS3Options, 'monitoring' | 'limits' | 'blockThreads'> & {
   readonly services: Services;
   readonly context: ObjectContext;
   readonly options: ListenSettings;
 };
 
 /** Serves the clients of a site, and the requests that its replicas and edges forward. */
-export async function serveS3(parts: ServeS3Options): Promise<RunningS3Server> {
-  const { dataKey, storage, monitoring, blockThreads, sites, edges, mirror, limits, console, options } = parts;
-  const { key, accountId } = parts.account;
+export async function serveS3(deps: ServeS3Options): Promise<RunningS3Server> {
+  const { dataKey, storage, monitoring, blockThreads, sites, edges, mirror, limits, console, options } = deps;
+  const { key, accountId } = deps.account;
   const { hostDomains: domains, trustedProxies, region, signatureV2 } = options;
   const front = { domains, trustedProxies, region, signatureV2, hubBuckets: hubBucketsOf(options) };
   const issuers = { signOn: options.signOn, kubernetes: options.kubernetes };
@@ -81,12 +81,15 @@ export async function serveS3(parts: ServeS3Options): Promise<RunningS3Server> {
   return { ...server, setAccount };
 }
 
-export async function serveClients(parts: ClientParts, settings: Omit<S3Settings, 'tls'>): Promise<RunningS3Server> {
-  const { tls: files } = parts.options;
-  if (files === undefined) return await serve(parts, settings);
+export async function serveClients(
+  deps: ClientDependencies,
+  settings: Omit<S3Settings, 'tls'>,
+): Promise<RunningS3Server> {
+  const { tls: files } = deps.options;
+  if (files === undefined) return await serve(deps, settings);
   const tls = await readCertificate(files);
-  const server = await serve(parts, { ...settings, tls });
-  const { log, runner } = parts.monitoring;
+  const server = await serve(deps, { ...settings, tls });
+  const { log, runner } = deps.monitoring;
   const onChange = (certificate: Certificate) => server.setCertificate?.(certificate);
   const watching = watchCertificate('S3', { files, current: tls, onChange, runner, log });
   const drain = async (deadlineMs: number) => {
@@ -95,10 +98,10 @@ export async function serveClients(parts: ClientParts, settings: Omit<S3Settings
   return { ...server, drain };
 }
 
-function serve(parts: ClientParts, settings: S3Settings): Promise<ReloadableS3Server> {
-  const wanted = threadsFor(parts.options);
-  const onFailure = threadFailureCounter(parts.monitoring.metrics);
-  return wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, { wanted, onFailure });
+function serve(deps: ClientDependencies, settings: S3Settings): Promise<ReloadableS3Server> {
+  const wanted = threadsFor(deps.options);
+  const onFailure = threadFailureCounter(deps.monitoring.metrics);
+  return wanted === 0 ? serveInMainThread(deps, settings) : serveInThreads(deps, settings, { wanted, onFailure });
 }
 
 /**
@@ -106,10 +109,10 @@ function serve(parts: ClientParts, settings: S3Settings): Promise<ReloadableS3Se
  * Their responses and documents get the smallest possible memory budgets, in addition to those of the S3 API.
  */
 function serveReplicas(
-  parts: Pick<ServeS3Options, 'storage' | 'sites' | 'edges' | 'mirror' | 'monitoring'>,
+  deps: Pick<ServeS3Options, 'storage' | 'sites' | 'edges' | 'mirror' | 'monitoring'>,
   settings: S3Settings,
 ) {
-  const { storage, sites, edges, mirror, monitoring } = parts;
+  const { storage, sites, edges, mirror, monitoring } = deps;
   const { api, setAccount } = apiOnStore(servicesOf({ storage, sites, mirror }, { canForward: false }), settings);
   const { responses: heldResponseBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
   const options: ForwardedOptions = {
@@ -124,8 +127,8 @@ function serveReplicas(
   return { setAccount };
 }
 
-async function serveInMainThread(parts: ClientParts, settings: S3Settings): Promise<ReloadableS3Server> {
-  const { monitoring, services, context, limits, options } = parts;
+async function serveInMainThread(deps: ClientDependencies, settings: S3Settings): Promise<ReloadableS3Server> {
+  const { monitoring, services, context, limits, options } = deps;
   const server = await startOnStore(services, settings, {
     log: (record) => monitoring.record(record),
     audit: monitoring.s3Audit,
@@ -145,18 +148,18 @@ async function serveInMainThread(parts: ClientParts, settings: S3Settings): Prom
 }
 
 async function serveInThreads(
-  parts: ClientParts,
+  deps: ClientDependencies,
   settings: S3Settings,
   { wanted, onFailure }: { readonly wanted: number; readonly onFailure: () => void },
 ): Promise<ReloadableS3Server> {
-  const { monitoring, services, context, limits } = parts;
+  const { monitoring, services, context, limits } = deps;
   const server = await startDataThreads({
     settings,
     threads: wanted,
     onFailure,
-    blockThreads: parts.blockThreads,
+    blockThreads: deps.blockThreads,
     services,
-    listen: parts.options.listen,
+    listen: deps.options.listen,
     limits,
     clock: systemClock,
     record: (request) => monitoring.record(request),

@@ -173,7 +173,7 @@ export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<Te
   });
   await storage.store.createBucket('bucket', { set: { blockBytes: 2 ** 20 } });
   const records: RequestRecord[] = [];
-  const parts = {
+  const deps = {
     services: storage.services,
     clock,
     log: (record: RequestRecord) => void records.push(record),
@@ -181,19 +181,22 @@ export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<Te
   };
   const listen = { host: '127.0.0.1', port };
   const server = servesByThreads(options)
-    ? await startByThreads({ ...parts, listen }, rest)
-    : await startHere({ ...parts, listen }, rest);
+    ? await startByThreads({ ...deps, listen }, rest)
+    : await startHere({ ...deps, listen }, rest);
   return new TestS3Api(storage, server, records, rest.tls?.cert);
 }
 
-type TestS3ApiParts = Pick<MemoryStorage, 'services'> &
+type TestS3ApiDependencies = Pick<MemoryStorage, 'services'> &
   Pick<S3Options, 'clock' | 'log'> & { readonly waiting: () => number };
 type TestS3ApiChoices = Omit<TestS3ApiOptions, 'port' | 'clock' | 'kv' | 'isFormatted' | 'memory'>;
 
-function startHere(parts: TestS3ApiParts & Pick<S3Options, 'listen'>, choices: TestS3ApiChoices): Promise<HttpServer> {
-  const { store, keys } = parts.services;
+function startHere(
+  deps: TestS3ApiDependencies & Pick<S3Options, 'listen'>,
+  choices: TestS3ApiChoices,
+): Promise<HttpServer> {
+  const { store, keys } = deps.services;
   return startS3({
-    ...parts,
+    ...deps,
     credentials: storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, keys }),
     accountId: () => testAccountId,
     random: seededRandom(1),
@@ -211,13 +214,13 @@ function servesByThreads({ accessOf, corsOf, audit, clock }: TestS3ApiOptions): 
 }
 
 function startByThreads(
-  { log, ...parts }: TestS3ApiParts & { readonly listen: Address },
+  { log, ...deps }: TestS3ApiDependencies & { readonly listen: Address },
   { domains = [], limits = {}, signatureV2 = 'on', ...more }: TestS3ApiChoices,
 ) {
-  const silent = createLog({ level: 'error', clock: parts.clock, write: () => undefined });
+  const silent = createLog({ level: 'error', clock: deps.clock, write: () => undefined });
   const identity = { key: testKey, accountId: testAccountId, dataKey: undefined, region: defaultRegion };
   const settings = { ...identity, domains, signatureV2, ...more };
-  return startDataThreads({ ...parts, settings, limits, threads: 1, record: log, log: silent });
+  return startDataThreads({ ...deps, settings, limits, threads: 1, record: log, log: silent });
 }
 
 /** The error code of a response. */

@@ -11,7 +11,7 @@ import type { BrowserServer } from '../admin/http/server.ts';
 import { contextOf } from '../s3/sender-context.ts';
 import { TrustedProxies } from '../s3/trusted-proxies.ts';
 import { Pages, sendText } from './pages.ts';
-import type { ConsoleParts } from './parts.ts';
+import type { ConsoleDependencies } from './parts.ts';
 import { sessionRoutes } from './session-routes.ts';
 import { Sessions } from './sessions.ts';
 import { Transfers } from './transfers.ts';
@@ -27,7 +27,7 @@ const commonHeaders = new Map([
   ['x-content-type-options', 'nosniff'],
 ]);
 
-export function createConsole(deps: ConsoleParts): BrowserServer {
+export function createConsole(deps: ConsoleDependencies): BrowserServer {
   const proxies = new TrustedProxies(deps.trustedProxies);
   const sessions = new Sessions(deps);
   const transfers = new Transfers(deps, sessions);
@@ -78,7 +78,7 @@ export function createConsole(deps: ConsoleParts): BrowserServer {
 }
 
 /** Admits the calls of the admin API that carry a session. They are authorized and audited like signed ones. */
-function sessionGate(deps: ConsoleParts, sessions: Sessions, proxies: TrustedProxies): Gate {
+function sessionGate(deps: ConsoleDependencies, sessions: Sessions, proxies: TrustedProxies): Gate {
   return (request) => {
     const visit = visitOf(request, proxies);
     const caller = {

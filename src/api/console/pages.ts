@@ -5,7 +5,7 @@ import { extname, join } from 'node:path';
 import { getMimeType } from 'hono/utils/mime';
 import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { ConsoleParts } from './parts.ts';
+import type { ConsoleDependencies } from './parts.ts';
 import type { Visit } from './visit.ts';
 
 /** A file at the top of the directory or in `assets`. The pattern admits no other directory, and no hidden file. */
@@ -22,11 +22,11 @@ const notBuilt = `The web console is not built. Run this in the directory of Cop
 `;
 
 export class Pages {
-  readonly #deps: Pick<ConsoleParts, 'files' | 'random'>;
+  readonly #deps: Pick<ConsoleDependencies, 'files' | 'random'>;
   /** The names of assets contain their hash, so they never change. All responses share one copy of each. */
   readonly #assets = new BoundedMap<string, Buffer>(maxCachedFiles);
 
-  constructor(deps: Pick<ConsoleParts, 'files' | 'random'>) {
+  constructor(deps: Pick<ConsoleDependencies, 'files' | 'random'>) {
     this.#deps = deps;
   }
 

@@ -10,18 +10,18 @@ import type { KeyGateOptions } from '../admin/key-gate.ts';
 import type { SignOnSettings } from '../openid/sign-on.ts';
 import type { S3Options } from '../s3/server.ts';
 
-export type SignOnParts = {
+export type SignOnDependencies = {
   readonly settings: SignOnSettings;
   readonly listRoles: (options: CallOptions) => Promise<readonly RoleStatus[]>;
   readonly count: (result: 'ok' | 'refused' | 'failed') => void;
 };
 
-export type ConsoleParts = KeyGateOptions &
+export type ConsoleDependencies = KeyGateOptions &
   AdminForBrowsers &
   Pick<HandlerOptions, 'log' | 'audit'> & {
     readonly random: Random;
     readonly endedTokens: EndedTokens;
-    readonly signOn?: SignOnParts | undefined;
+    readonly signOn?: SignOnDependencies | undefined;
     /** The secret that seals cookies and sign-in links. All nodes of a site have the same one. */
     readonly secret: () => string;
     readonly s3: Pick<S3Options, 'services' | 'log' | 'audit'> & {

@@ -9,12 +9,12 @@ import type { User as KeyUser } from '../../store/access/credentials.ts';
 import { mayCall } from '../admin/authorize.ts';
 import type { Authorizer } from '../s3/authorizer.ts';
 import { contextOf } from '../s3/sender-context.ts';
-import type { ConsoleParts } from './parts.ts';
+import type { ConsoleDependencies } from './parts.ts';
 import type { User } from './sessions.ts';
 
 /** An action that this server does not know is not allowed. */
 export async function checkPermissions(
-  deps: ConsoleParts & { readonly authorizer: Authorizer },
+  deps: ConsoleDependencies & { readonly authorizer: Authorizer },
   { sender }: User,
   permissions: readonly Permission[],
   options: CallOptions,

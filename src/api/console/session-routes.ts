@@ -13,7 +13,7 @@ import { readBody } from '../admin/http/handle.ts';
 import type { Authorizer } from '../s3/authorizer.ts';
 import { contextOf } from '../s3/sender-context.ts';
 import { askAgainCookie, setCookie } from './cookies.ts';
-import type { ConsoleParts } from './parts.ts';
+import type { ConsoleDependencies } from './parts.ts';
 import { checkPermissions, placesOf } from './permissions.ts';
 import { type Sessions, sessionMs, type User } from './sessions.ts';
 import { s3UrlOf, share } from './share.ts';
@@ -32,7 +32,7 @@ const shareRequest = v.strictObject({ bucket: text, key: text, versionId: maybeT
 
 /** The keys are the method and the path. */
 export function sessionRoutes(
-  deps: ConsoleParts & { readonly authorizer: Authorizer },
+  deps: ConsoleDependencies & { readonly authorizer: Authorizer },
   sessions: Sessions,
 ): ReadonlyMap<string, Route> {
   const signIns = new SignIns(deps);
@@ -67,7 +67,7 @@ export function sessionRoutes(
   return new Map(Object.entries(routes));
 }
 
-function describe(deps: ConsoleParts, user: User): Session {
+function describe(deps: ConsoleDependencies, user: User): Session {
   const { identity } = user.sender;
   return {
     isSignedIn: true,
@@ -91,6 +91,6 @@ async function readJson<T>({ request }: Visit, schema: v.GenericSchema<T>, maxBy
 }
 
 /** Signing in never waits for the audit log, because an operator must be able to see why that is stuck. */
-function noteSession({ audit }: ConsoleParts, { sender: { identity }, client }: User, action: string): void {
+function noteSession({ audit }: ConsoleDependencies, { sender: { identity }, client }: User, action: string): void {
   audit.note({ who: identity.accessKeyId, action, result: 'ok', source: client.address }, teamOf(identity).team);
 }

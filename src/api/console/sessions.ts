@@ -29,7 +29,7 @@ import { HeaderFields, type RequestHead } from '../s3/request.ts';
 import type { Sender } from '../s3/sender-context.ts';
 import { Authenticator } from '../s3/signature/authenticate.ts';
 import { readCookie, setCookie } from './cookies.ts';
-import type { ConsoleParts } from './parts.ts';
+import type { ConsoleDependencies } from './parts.ts';
 import { seal, unseal } from './seal.ts';
 import type { Visit } from './visit.ts';
 
@@ -50,7 +50,7 @@ export type User = Visit & {
 export type S3Request = { readonly method: string; readonly target: string; readonly headers: readonly HeaderPair[] };
 
 export class Sessions {
-  readonly #deps: ConsoleParts;
+  readonly #deps: ConsoleDependencies;
   readonly #authenticator: Authenticator;
   readonly #stopping = new AbortController();
   /** The sign-outs that the catalog has yet to record, by the temporary access key id. */
@@ -58,7 +58,7 @@ export class Sessions {
   /** The root key's sessions that began here while the catalog was silent. Only these work without it. */
   readonly #unchecked = new BoundedMap<string, true>(maxRemembered);
 
-  constructor(deps: ConsoleParts) {
+  constructor(deps: ConsoleDependencies) {
     this.#deps = deps;
     this.#authenticator = new Authenticator(deps);
   }

@@ -11,7 +11,7 @@ import { issueTemporaryCredentials } from '../../store/access/temporary-credenti
 import type { Authorizer } from '../s3/authorizer.ts';
 import { maxExpiresSeconds } from '../s3/signature/presigned.ts';
 import { attachment } from './browser-transport.ts';
-import type { ConsoleParts } from './parts.ts';
+import type { ConsoleDependencies } from './parts.ts';
 import type { User } from './sessions.ts';
 import type { Visit } from './visit.ts';
 
@@ -23,7 +23,7 @@ import type { Visit } from './visit.ts';
  * key has signed would. The roles of a user were verified only for the session, so their URL ends with it.
  */
 export async function share(
-  parts: ConsoleParts & { readonly authorizer: Authorizer },
+  deps: ConsoleDependencies & { readonly authorizer: Authorizer },
   user: User,
   { bucket, key, versionId, seconds }: ShareRequest,
   options: CallOptions,
@@ -33,31 +33,31 @@ export async function share(
   const { identity } = user.sender;
   const action = versionId === undefined ? 's3:GetObject' : 's3:GetObjectVersion';
   const permission = { action, resource: { bucket, key }, values: { 's3:VersionId': versionId } } as const;
-  const [isAllowed] = await parts.authorizer.allows(user.sender, [permission], options);
+  const [isAllowed] = await deps.authorizer.allows(user.sender, [permission], options);
   const shared = { resource: `/${bucket}/${key}`, version_id: versionId, input: { seconds } };
   const entry = { who: identity.accessKeyId, action: 'console:share', ...shared, source: user.client.address };
   const { team } = teamOf(identity);
   if (!isAllowed) {
-    parts.audit.note({ ...entry, result: 'refused' }, team);
+    deps.audit.note({ ...entry, result: 'refused' }, team);
     throw new CopysetError('access.denied', `Access denied: sharing this object needs ${action}`);
   }
-  await parts.audit.awaitRoom(`sessions ${team}`, options);
-  parts.audit.change(`sessions ${team}`, { ...entry, result: 'ok' });
+  await deps.audit.awaitRoom(`sessions ${team}`, options);
+  deps.audit.change(`sessions ${team}`, { ...entry, result: 'ok' });
 
-  const atMs = parts.clock.wallMs();
+  const atMs = deps.clock.wallMs();
   const durationMs = Math.min(seconds, maxExpiresSeconds) * 1000;
   const credentials =
     identity.kind === 'role'
       ? user.credentials
-      : await issueTemporaryCredentials(parts, { source: { accessKeyId: identity.accessKeyId }, durationMs }, options);
+      : await issueTemporaryCredentials(deps, { source: { accessKeyId: identity.accessKeyId }, durationMs }, options);
   const expiresAtMs = Math.min(atMs + durationMs, credentials.expiresAtMs);
   const path = `/${bucket}/${encodeKey(key)}`;
   // An object that is shown as a page would run its scripts on the console's host.
   const query = [`response-content-disposition=${uriEncode(attachment(path), { keepSlash: false })}`];
   if (versionId !== undefined) query.push(`versionId=${uriEncode(versionId, { keepSlash: false })}`);
-  const { origin, host } = new URL(s3UrlOf(parts, user));
+  const { origin, host } = new URL(s3UrlOf(deps, user));
   const request = { method: 'GET', target: `${path}?${query.join('&')}`, headers: [['host', host]] } as const;
-  const signer = { ...credentials, region: parts.s3.region };
+  const signer = { ...credentials, region: deps.s3.region };
   const expiresSeconds = Math.max(1, Math.floor((expiresAtMs - atMs) / 1000));
   return { url: origin + presignTarget(request, { signer, atMs, expiresSeconds }), expiresAtMs };
 }
@@ -70,6 +70,6 @@ function encodeKey(key: string): string {
 /**
  * If the S3 API listens on all addresses, it is assumed to have the name by which the browser has found the console.
  */
-export function s3UrlOf({ s3Url, endpoint }: ConsoleParts, { url }: Visit): string {
+export function s3UrlOf({ s3Url, endpoint }: ConsoleDependencies, { url }: Visit): string {
   return s3Url ?? endpoint.replace(/(?<=\/\/)(0\.0\.0\.0|\[::\])(?=:)/, () => url.hostname);
 }

@@ -7,17 +7,17 @@ import type { SignIn } from '../../contracts/admin/console-contract.ts';
 import { CredentialFinder } from '../../store/access/temporary-credentials.ts';
 import { hideInternals } from '../admin/key-gate.ts';
 import { readLink } from './links.ts';
-import type { ConsoleParts } from './parts.ts';
+import type { ConsoleDependencies } from './parts.ts';
 import type { Visit } from './visit.ts';
 
 const attempts = { perAddress: 10, windowMs: 60_000, addresses: 10_000 };
 
 export class SignIns {
-  readonly #deps: ConsoleParts;
+  readonly #deps: ConsoleDependencies;
   readonly #finder: CredentialFinder;
   readonly #attempts = new BoundedMap<string, { readonly sinceMs: number; count: number }>(attempts.addresses);
 
-  constructor(deps: ConsoleParts) {
+  constructor(deps: ConsoleDependencies) {
     this.#deps = deps;
     this.#finder = new CredentialFinder(deps);
   }

@@ -16,7 +16,7 @@ import { maxRolesInSession } from '../../store/access/temporary-credentials.ts';
 import { describeClaims, holderOf, isTrusted, type JwtClaims } from '../openid/jwt-claims.ts';
 import { type Attempt, SignOn } from '../openid/sign-on.ts';
 import { askAgainCookie, readCookie, setCookie } from './cookies.ts';
-import type { ConsoleParts, SignOnParts } from './parts.ts';
+import type { ConsoleDependencies, SignOnDependencies } from './parts.ts';
 import { seal, unseal } from './seal.ts';
 import type { Sessions } from './sessions.ts';
 import type { Visit } from './visit.ts';
@@ -29,11 +29,11 @@ const maxNextLength = 2048;
 const cookie = { name: 'copyset-sign-on', sameSite: 'Lax' } as const;
 
 export class SingleSignOn {
-  readonly #deps: ConsoleParts & SignOnParts;
+  readonly #deps: ConsoleDependencies & SignOnDependencies;
   readonly #sessions: Sessions;
   readonly #provider: SignOn;
 
-  constructor(deps: ConsoleParts & SignOnParts, sessions: Sessions) {
+  constructor(deps: ConsoleDependencies & SignOnDependencies, sessions: Sessions) {
     this.#deps = deps;
     this.#sessions = sessions;
     this.#provider = new SignOn(deps.settings, deps.clock);

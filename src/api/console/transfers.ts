@@ -20,7 +20,7 @@ import { defaultS3Limits, minHeldBytes } from '../s3/limits.ts';
 import { parseQuery } from '../s3/request.ts';
 import { S3Api } from '../s3/s3-api.ts';
 import { BrowserTransport } from './browser-transport.ts';
-import type { ConsoleParts } from './parts.ts';
+import type { ConsoleDependencies } from './parts.ts';
 import type { Sessions, User } from './sessions.ts';
 
 /** Half of the listener's connections, so that transfers leave room for the admin API. */
@@ -41,8 +41,8 @@ export class Transfers {
   readonly #running = new Set<Promise<void>>();
   readonly #places = new TeamPlaces('transfers of the console', maxTransfers);
 
-  constructor(parts: ConsoleParts, sessions: Sessions) {
-    const { clock, random, credentials, accountId, accessOf, s3 } = parts;
+  constructor(deps: ConsoleDependencies, sessions: Sessions) {
+    const { clock, random, credentials, accountId, accessOf, s3 } = deps;
     this.s3Api = new S3Api({ ...s3, clock, credentials, accountId, accessOf, limits });
     this.#sessions = sessions;
     this.#context = {

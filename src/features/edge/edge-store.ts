@@ -23,7 +23,7 @@ import { Download, type Read } from './download.ts';
 import type { DataBlock, Fetcher } from './fetcher.ts';
 import { maxAheadBytes, maxAheadInFleetBytes } from './read-ahead.ts';
 
-export type EdgeStoreParts = {
+export type EdgeStoreDependencies = {
   readonly context: ObjectContext;
   readonly fetcher: Fetcher;
   /** Returns the part of the budget that pins leave. */
@@ -49,18 +49,18 @@ const checkpoints: Checkpoints = {
 };
 
 /** Returns the contracts on which the S3 API of an edge is built. */
-export function edgeServices(parts: EdgeStoreParts, forward: Forward) {
-  const { context } = parts;
-  const reads = new Reads(parts);
+export function edgeServices(deps: EdgeStoreDependencies, forward: Forward) {
+  const { context } = deps;
+  const reads = new Reads(deps);
   const forwarder: Forwarder = { forward, openPlan: (plan, options = {}) => openPlan(context, reads, plan, options) };
-  return { store: edgeStore(parts, reads), checkpoints, limitCalls: context.teamLimiter.calls, forwarder };
+  return { store: edgeStore(deps, reads), checkpoints, limitCalls: context.teamLimiter.calls, forwarder };
 }
 
-function edgeStore(parts: EdgeStoreParts, reads: Reads): Wrapper<ObjectStore> {
-  const { context } = parts;
+function edgeStore(deps: EdgeStoreDependencies, reads: Reads): Wrapper<ObjectStore> {
+  const { context } = deps;
   const store = createObjectStore(context);
   // Another thread may have routed the request by a view that has just changed.
-  const served = (bucket: string) => (parts.serves(bucket) ? bucket : needsUpstream());
+  const served = (bucket: string) => (deps.serves(bucket) ? bucket : needsUpstream());
   const find = async (path: ObjectPath, options: Parameters<ObjectStore['head']>[2] = {}) => {
     const found = await findObject(context, path, options);
     if (found.version.record.encryption !== undefined || options.customerKey !== undefined) needsUpstream();
@@ -134,23 +134,23 @@ function chargedTo({ memory }: ObjectContext, { requester, signal }: GetOptions)
 }
 
 class Reads {
-  readonly #parts: EdgeStoreParts;
+  readonly #deps: EdgeStoreDependencies;
   /** Where the last ranges have ended. A range that begins there belongs to a client that reads in order. */
   readonly #ends = new BoundedMap<string, true>(maxRememberedReads);
   /** The bytes of each prefetched block that no client has asked for yet. */
   readonly #prefetched = new BoundedMap<string, number>(maxRememberedReads);
   readonly #cold = new Set<Download>();
 
-  constructor(parts: EdgeStoreParts) {
-    this.#parts = parts;
+  constructor(deps: EdgeStoreDependencies) {
+    this.#deps = deps;
   }
 
   /** Nothing is fetched until the body is read, so a reply without a body never needs the upstream. */
   async open(read: Read): Promise<ObjectReader> {
-    const { fetcher } = this.#parts;
+    const { fetcher } = this.#deps;
     const { info, range } = read;
     const countCached = (blocks: readonly DataBlock[]) => this.#countCached(blocks, range);
-    const shared = { ...this.#parts, cold: this.#cold, aheadBytes: () => this.#aheadBytes(), countCached };
+    const shared = { ...this.#deps, cold: this.#cold, aheadBytes: () => this.#aheadBytes(), countCached };
     const download = new Download(shared, read);
     const page = await fetcher.firstPageOf(read, range, { ...read, isLocal: true }).catch(throwIfBug);
     this.#prefetchAfter(read);
@@ -167,12 +167,12 @@ class Reads {
         whole: () => cached.whole(),
       };
     }
-    return { info, range, ...bodyFromPieces((options) => download.pieces(options), this.#parts.context.clock) };
+    return { info, range, ...bodyFromPieces((options) => download.pieces(options), this.#deps.context.clock) };
   }
 
   /** The first read of a prefetched block is left out, because its bytes are counted for the source that sent them. */
   #countCached(blocks: readonly DataBlock[], { from, to }: Read['range']): void {
-    const { fetcher } = this.#parts;
+    const { fetcher } = this.#deps;
     for (const { name, bytes, of } of blocks) {
       const readBytes = Math.max(0, Math.min(to, of.at + bytes) - Math.max(from, of.at));
       const unreadBytes = this.#prefetched.get(name) ?? 0;
@@ -184,7 +184,7 @@ class Reads {
 
   /** Blocks that are fetched ahead must not evict each other before they are read. */
   #aheadBytes(): number {
-    const { fetcher, freeBytes } = this.#parts;
+    const { fetcher, freeBytes } = this.#deps;
     if (fetcher.cache.failure !== undefined) return 0;
     const share = 1 / 2 / Math.max(1, this.#cold.size);
     if (fetcher.fleet === undefined) return Math.min(maxAheadBytes, share * freeBytes());
@@ -194,7 +194,7 @@ class Reads {
 
   /** Fetches the blocks behind the range if the client reads the object in consecutive ranges. */
   #prefetchAfter(read: Read): void {
-    const { fetcher } = this.#parts;
+    const { fetcher } = this.#deps;
     const { version, range } = read;
     if (range.to === version.bytes) return;
     const endAt = (at: number) => `${read.bucket} ${version.stamp} ${version.key} ${at}`;

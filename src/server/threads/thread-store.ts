@@ -46,7 +46,7 @@ export function connectStore(port: Port, clock: Clock = systemClock): ThreadStor
 }
 
 /** The parts of a call that cannot be sent and stay in this thread. */
-type LocalParts = Announced & {
+type LocalArguments = Announced & {
   readonly body?: Body | undefined;
   readonly forwardedBody?: AsyncIterable<PooledBuffer> | undefined;
   readonly condition?: ReadCondition | undefined;
@@ -54,7 +54,7 @@ type LocalParts = Announced & {
   readonly signal?: AbortSignal | undefined;
 };
 
-type Pending = LocalParts & {
+type Pending = LocalArguments & {
   /** Settled with the result of the call. */
   readonly reply: PromiseWithResolvers<unknown>;
   readonly stopListening: () => void;
@@ -114,7 +114,7 @@ class StoreClient {
     };
   }
 
-  async #reader(request: Request, local: LocalParts): Promise<ObjectReader> {
+  async #reader(request: Request, local: LocalArguments): Promise<ObjectReader> {
     const [id, answer] = this.#call(request, local);
     let isRead = false;
     try {
@@ -131,7 +131,7 @@ class StoreClient {
     }
   }
 
-  async #forward(request: Request, local: LocalParts): Promise<ForwardedReply> {
+  async #forward(request: Request, local: LocalArguments): Promise<ForwardedReply> {
     const [id, answer] = this.#call(request, local);
     try {
       const head = (await answer) as Omit<ForwardedReply, 'body'>;
@@ -158,7 +158,7 @@ class StoreClient {
     return this.#lastId;
   }
 
-  #call({ verb, args, options }: Request, local: LocalParts): readonly [id: number, answer: Promise<unknown>] {
+  #call({ verb, args, options }: Request, local: LocalArguments): readonly [id: number, answer: Promise<unknown>] {
     if (this.#closed !== undefined) throw this.#closed;
     throwIfAborted(local.signal);
     const id = this.#newId();
@@ -259,7 +259,7 @@ class StoreClient {
 }
 
 /** Splits a call into the parts that are sent and the parts that stay in this thread. */
-function splitCall(verb: Verb, given: readonly unknown[]): readonly [Request, LocalParts] {
+function splitCall(verb: Verb, given: readonly unknown[]): readonly [Request, LocalArguments] {
   const count = verbs[verb].args;
   const callOptions: CallOptions & Announced = given[count] ?? {};
   const { signal, announce } = callOptions;

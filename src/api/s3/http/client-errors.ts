@@ -42,14 +42,14 @@ function reason(error: ParserError): string {
 
 type RefusalContext = { readonly requestId: RequestId; readonly log: S3Log };
 
-type ServerParts = {
+type ServerDependencies = {
   readonly clock: Clock;
   readonly limits: Pick<S3Limits, 'lingerMs'>;
   readonly log: S3Log;
   readonly newRequestId: () => RequestId;
 };
 
-export function refuse(socket: Socket, error: CopysetError, server: ServerParts): void {
+export function refuse(socket: Socket, error: CopysetError, server: ServerDependencies): void {
   const requestId = server.newRequestId();
   recordRefusal(error, { requestId, log: server.log, remoteAddress: socket.remoteAddress ?? '' });
   sendFinalError(socket, error, { ...server, requestId });
@@ -73,7 +73,7 @@ export function recordRefusal(
 export function sendFinalError(
   socket: Socket,
   error: CopysetError,
-  { clock, limits, requestId }: Pick<ServerParts, 'clock' | 'limits'> & { readonly requestId: RequestId },
+  { clock, limits, requestId }: Pick<ServerDependencies, 'clock' | 'limits'> & { readonly requestId: RequestId },
 ): void {
   const { status, code, message } = toFailure(error);
   if (!socket.writable) {

@@ -73,7 +73,9 @@ export type HttpServerOptions = {
   readonly tls?: Certificate | undefined;
 };
 
-type ListenerParts = Pick<HttpServerOptions, 'clock' | 'limits' | 'log' | 'newRequestId'> & { readonly server: Server };
+type ListenerDependencies = Pick<HttpServerOptions, 'clock' | 'limits' | 'log' | 'newRequestId'> & {
+  readonly server: Server;
+};
 
 /** Evicted connections that are still open can exceed the limit by this fraction. */
 const evictedFraction = 1 / 16;
@@ -84,14 +86,14 @@ export class Listener<C extends HttpConnection = HttpConnection> implements Http
   readonly connections = new Set<C>();
   /** The latest connections that were evicted, oldest first. They may still be open. */
   readonly #evicted: C[] = [];
-  readonly #parts: ListenerParts;
+  readonly #deps: ListenerDependencies;
   readonly #goneClients = new GoneClients();
   #cancelProbe: (() => void) | undefined;
   #address: HttpServer['address'] | undefined;
   #closed: Promise<void> | undefined;
 
-  constructor(parts: ListenerParts) {
-    this.#parts = parts;
+  constructor(deps: ListenerDependencies) {
+    this.#deps = deps;
   }
 
   get address() {
@@ -105,7 +107,7 @@ export class Listener<C extends HttpConnection = HttpConnection> implements Http
 
   /** Registers a new connection. If the connection limit is reached, other connections are closed to make room. */
   add(connection: C): void {
-    const { limits, log, newRequestId } = this.#parts;
+    const { limits, log, newRequestId } = this.#deps;
     if (this.connections.size >= limits.maxConnections) {
       const error = new CopysetError(
         'busy',
@@ -127,7 +129,7 @@ export class Listener<C extends HttpConnection = HttpConnection> implements Http
   }
 
   #probeLater(): void {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     this.#cancelProbe = clock.timer(probeEveryMs, () => {
       const beforeMs = clock.monotonicMs() - probeEveryMs;
       const slow = [...this.connections].filter(({ isBusy, sinceMs }) => isBusy && sinceMs <= beforeMs);
@@ -138,14 +140,14 @@ export class Listener<C extends HttpConnection = HttpConnection> implements Http
   }
 
   async listen(listen: HttpServerOptions['listen']): Promise<void> {
-    if (this.#parts.server instanceof TlsServer) paceHandshakes(this.#parts.server);
-    this.#parts.server.on('connection', () => threadTime.noteConnection());
-    this.#address = await listenOn(this.#parts.server, listen);
+    if (this.#deps.server instanceof TlsServer) paceHandshakes(this.#deps.server);
+    this.#deps.server.on('connection', () => threadTime.noteConnection());
+    this.#address = await listenOn(this.#deps.server, listen);
   }
 
   async drain(deadlineMs: number): Promise<void> {
     const cancel = new AbortController();
-    const tooLate = this.#parts.clock.sleep(deadlineMs, cancel).then(
+    const tooLate = this.#deps.clock.sleep(deadlineMs, cancel).then(
       () => this.#cut(),
       () => undefined, // All requests finished before the deadline.
     );
@@ -161,7 +163,7 @@ export class Listener<C extends HttpConnection = HttpConnection> implements Http
   }
 
   async #close(): Promise<void> {
-    this.#closed ??= new Promise((resolve) => this.#parts.server.close(() => resolve()));
+    this.#closed ??= new Promise((resolve) => this.#deps.server.close(() => resolve()));
     for (const connection of this.#evicted.splice(0)) connection.cut(stopping());
     const connections = [...this.connections];
     for (const connection of connections) if (!connection.isBusy) connection.cut(stopping());

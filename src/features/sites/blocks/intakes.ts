@@ -11,7 +11,7 @@ import { type AnnouncedOrder, Intake, type Order } from './intake.ts';
 import { LinkBucket, type Payment } from './limit.ts';
 import { WindowMemory } from './window.ts';
 
-export type BlockParts = SiteParts & { readonly intakes: Intakes };
+export type BlockDependencies = SiteParts & { readonly intakes: Intakes };
 
 type IntakeSettings = {
   /** The option `memory-bytes`. The windows get a share of it. */

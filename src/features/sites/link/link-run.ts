@@ -18,7 +18,7 @@ import { asRead, readRecord, type Stored, unchanged } from '../../../store/catal
 import type { Commit } from '../../../store/kv/kv.ts';
 import type { Candidates } from '../blocks/bases/candidates.ts';
 import { patiently } from '../blocks/download.ts';
-import type { BlockParts } from '../blocks/intakes.ts';
+import type { BlockDependencies } from '../blocks/intakes.ts';
 import type { Question } from '../peers.ts';
 import { type BucketRequest, confirmCatalog } from '../protocol/messages.ts';
 import type { LinkEnds } from '../protocol/problems.ts';
@@ -33,7 +33,7 @@ export function newSmallMemory(): Semaphore {
   return new Semaphore('small versions from another site', 32 * MiB, Number.POSITIVE_INFINITY);
 }
 
-export type LinkDependencies = BlockParts & {
+export type LinkDependencies = BlockDependencies & {
   readonly smallMemory: Semaphore;
   /** The versions that may serve as bases. The list outlives a run, so that a failure causes no scan of the catalog. */
   readonly candidates: Candidates;

@@ -8,7 +8,7 @@ import { hex } from '../../../base/bytes.ts';
 import type { BackgroundJob, JobRules } from '../../../base/jobs/runner.ts';
 import { rolesCodec } from '../../../store/catalog/records/bucket-sites.ts';
 import { type ReplicatedBucket, sourcesOf } from '../../../store/catalog/replicated.ts';
-import type { BlockParts } from '../blocks/intakes.ts';
+import type { BlockDependencies } from '../blocks/intakes.ts';
 import type { GroupView } from '../peers.ts';
 import { RoleKeeper } from '../roles/role-keeper.ts';
 import type { SetKeepers } from '../roles/sets/set-keepers.ts';
@@ -38,14 +38,14 @@ function inWaves(): () => Pick<JobRules, 'firstPauseMs'> {
 type Job = LogWatch | Link | RoleKeeper | BackgroundJob;
 
 export class Links {
-  readonly #deps: BlockParts;
+  readonly #deps: BlockDependencies;
   readonly #sets: SetKeepers;
   /** The running jobs. Each key contains everything that its job depends on, so a change of that restarts the job. */
   readonly #running = new Map<string, Job>();
   readonly #smallMemory = new Map<string, Semaphore>();
   #linkCount = 0;
 
-  constructor(deps: BlockParts, sets: SetKeepers) {
+  constructor(deps: BlockDependencies, sets: SetKeepers) {
     this.#deps = deps;
     this.#sets = sets;
   }

@@ -46,7 +46,7 @@ import type {
   ObjectStore,
   WriteOptions,
 } from '../../../store/object/store.ts';
-import type { BlockParts } from '../blocks/intakes.ts';
+import type { BlockDependencies } from '../blocks/intakes.ts';
 import { findUnseenWrite, type Keys } from '../link/unseen-keys.ts';
 import { isSiteFailure } from '../peers.ts';
 import { hasKeptHistory } from '../protocol/core/roles.ts';
@@ -63,7 +63,7 @@ import type { PairKeys } from './pair-keys.ts';
 import { mayAnswerFor } from './proof.ts';
 import type { DataSender } from './standby/data-sender.ts';
 
-export type GuardParts = BlockParts & {
+export type GuardParts = BlockDependencies & {
   readonly availability: Availability;
   readonly catchUp: CatchUp;
   readonly exchange: RoleExchange;
@@ -82,30 +82,29 @@ const source = ({ bucket, key }: ObjectPath) => ({ bucket, key, isForCopy: true 
 const adding = ({ bucket, key }: ObjectPath) => ({ bucket, key, addsData: true });
 const checkpointAt = (bucket: string, path: string) => ({ bucket, key: path, isPrefix: path.endsWith('/') });
 
-export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<ObjectStore> {
+export function guardStore(deps: GuardParts, store: ObjectStore): Wrapper<ObjectStore> {
   // A site that is in no group skips the guard, which saves a read of the bucket's record in each request.
   const read = <T>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
-    parts.exchange.isAlone ? work() : guardRead(parts, target, work, { signal });
+    deps.exchange.isAlone ? work() : guardRead(deps, target, work, { signal });
   const write = <T>(target: Omit<Write, 'decides'>, { signal, condition }: WriteOptions = {}, work: () => Promise<T>) =>
-    guardWrite(parts, { ...target, decides: condition !== undefined }, work, { signal });
+    guardWrite(deps, { ...target, decides: condition !== undefined }, work, { signal });
   const decide = <T>(bucket: string, { signal }: CallOptions = {}, work: () => Promise<T>) =>
-    guardWrite(parts, { bucket, decides: true }, work, { signal });
+    guardWrite(deps, { bucket, decides: true }, work, { signal });
   const onUpload = <T>(target: UploadChange, { signal }: CallOptions = {}, work: () => Promise<T>) =>
-    guardUpload(parts, target, work, { signal });
-  const pair = pairBuckets(parts, store);
+    guardUpload(deps, target, work, { signal });
+  const pair = pairBuckets(deps, store);
   return {
     // Requests begin with this call, so they are guarded even on a node that has not read its new group yet.
-    headBucket: headInPair(parts, async (bucket, options) => {
-      if (options?.awaitsHome === true) await parts.availability.awaitHome(bucket, options);
+    headBucket: headInPair(deps, async (bucket, options) => {
+      if (options?.awaitsHome === true) await deps.availability.awaitHome(bucket, options);
       const call = { signal: options?.signal };
-      const found = parts.exchange.isAlone ? undefined : await findReplicated(parts, bucket, call);
-      const isCurrent = found === undefined || (await mayAnswerFor(parts, found, call));
+      const found = deps.exchange.isAlone ? undefined : await findReplicated(deps, bucket, call);
+      const isCurrent = found === undefined || (await mayAnswerFor(deps, found, call));
       const info = await store.headBucket(bucket, options);
-      if (info.sites !== undefined) parts.exchange.noteReplicatedBucket();
+      if (info.sites !== undefined) deps.exchange.noteReplicatedBucket();
       const { replicaOf } = info;
       if (replicaOf === undefined) return info;
-      const isOld =
-        !isCurrent || (options?.isForStranger === true && (await isTooOldForStrangers(parts, bucket, call)));
+      const isOld = !isCurrent || (options?.isForStranger === true && (await isTooOldForStrangers(deps, bucket, call)));
       return isOld ? { ...info, replicaOf: { ...replicaOf, isIncomplete: true } } : info;
     }),
     get: (bucket, key, options) => read({ bucket, key }, options, () => store.get(bucket, key, options)),
@@ -138,7 +137,7 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     renewLock: (lock, options) => decide(lock.bucket, options, () => store.renewLock(lock, options)),
     releaseLock: (lock, options = {}) => decide(lock.bucket, options, () => store.releaseLock(lock, options)),
     changeBucket: (bucket, change, options) =>
-      decide(bucket, options, () => changeBucket(parts, store, { name: bucket, change }, options ?? {})),
+      decide(bucket, options, () => changeBucket(deps, store, { name: bucket, change }, options ?? {})),
     // The S3 API sends these calls to the site that has the upload. A completion checks every part again.
     listParts: store.listParts,
     listUploads: store.listUploads,
@@ -150,9 +149,9 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
 }
 
 /** A commit needs no `sendDataFirst`, because the standby fetches its few bytes when it reads the log. */
-export function guardCheckpoints(parts: GuardParts, checkpoints: Checkpoints): Wrapper<Checkpoints> {
+export function guardCheckpoints(deps: GuardParts, checkpoints: Checkpoints): Wrapper<Checkpoints> {
   const search = <T extends Found>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
-    parts.exchange.isAlone ? work() : guardSearch(parts, target, work, { signal });
+    deps.exchange.isAlone ? work() : guardSearch(deps, target, work, { signal });
   return {
     listCheckpoints: (bucket, query, options) =>
       search(below(bucket, query.prefix), options, () => checkpoints.listCheckpoints(bucket, query, options)),
@@ -161,11 +160,11 @@ export function guardCheckpoints(parts: GuardParts, checkpoints: Checkpoints): W
     checkpointProgress: (bucket, path, options) => {
       const work = () => checkpoints.checkpointProgress(bucket, path, options);
       const call = { signal: options?.signal };
-      return parts.exchange.isAlone ? work() : guardRead(parts, checkpointAt(bucket, path), work, call);
+      return deps.exchange.isAlone ? work() : guardRead(deps, checkpointAt(bucket, path), work, call);
     },
     commitCheckpoint: (bucket, request, options) => {
       const work = () => checkpoints.commitCheckpoint(bucket, request, options);
-      return guardWrite(parts, { bucket, decides: true }, work, { signal: options?.signal });
+      return guardWrite(deps, { bucket, decides: true }, work, { signal: options?.signal });
     },
     // The rules are a setting of the bucket, and `headBucket` has been guarded at the start of the request.
     listCheckpointRules: checkpoints.listCheckpointRules,
@@ -182,7 +181,7 @@ export function guardKeys({ exchange, pairKeys }: GuardParts, keys: KeyStore): W
 
 /** Changes the bucket's settings. Turning object lock on in a replicated bucket needs all its sites. */
 async function changeBucket(
-  parts: GuardParts,
+  deps: GuardParts,
   store: ObjectStore,
   { name, change }: { readonly name: string; readonly change: BucketChange },
   options: BucketChangeOptions,
@@ -192,9 +191,9 @@ async function changeBucket(
   if (Object.keys(rest).length > 0) await store.changeBucket(name, rest, options);
   const enable = async (bucket: BucketRecord) =>
     isReplicated(bucket) && bucket.objectLock === undefined
-      ? bucketInfo(await enableObjectLock(parts, bucket, objectLock, options))
+      ? bucketInfo(await enableObjectLock(deps, bucket, objectLock, options))
       : await store.changeBucket(name, { objectLock }, options);
-  return await withCurrentRoles(parts, name, enable, options);
+  return await withCurrentRoles(deps, name, enable, options);
 }
 
 async function findReplicated({ context }: SiteParts, name: string, options: CallOptions) {
@@ -203,24 +202,24 @@ async function findReplicated({ context }: SiteParts, name: string, options: Cal
 }
 
 /** Whether this replica cannot show that it has every change that the home made until a day ago. */
-async function isTooOldForStrangers(parts: SiteParts, name: string, options: CallOptions): Promise<boolean> {
-  const bucket = await findReplicated(parts, name, options);
+async function isTooOldForStrangers(deps: SiteParts, name: string, options: CallOptions): Promise<boolean> {
+  const bucket = await findReplicated(deps, name, options);
   // A copy that the operator has left out no longer follows the home's settings.
   if (bucket === undefined || !isReplica(bucket) || bucket.sites.dropped !== undefined) return false;
-  const report = await readOwnReport(parts.context.kv, bucket, bucket.sites.home, options);
-  return Math.abs(parts.wallMs() - (report?.record.watermarkMs ?? 0)) > dayMs;
+  const report = await readOwnReport(deps.context.kv, bucket, bucket.sites.home, options);
+  return Math.abs(deps.wallMs() - (report?.record.watermarkMs ?? 0)) > dayMs;
 }
 
 /** `isForCopy` marks the source of a copy. That read cannot be forwarded, because the copy may go to another bucket. */
 type Read = Keys & { readonly bucket: string; readonly isForCopy?: boolean };
 
-async function guardRead<T>(parts: GuardParts, read: Read, work: () => Promise<T>, options: CallOptions) {
-  let bucket = await findForRead(parts, read.bucket, options);
+async function guardRead<T>(deps: GuardParts, read: Read, work: () => Promise<T>, options: CallOptions) {
+  let bucket = await findForRead(deps, read.bucket, options);
   // A replica that only follows has no writes of its own, so the home can answer a read of a key with an unseen write.
   // `requireHome` throws the error that makes the S3 API forward the read.
   if (bucket && onlyFollows(bucket) && read.isForCopy !== true && findUnseenWrite(bucket, read)) requireHome(bucket);
-  bucket = await waitUntilSeen(parts, bucket, read, options);
-  return await readCopy(parts, bucket, work, options);
+  bucket = await waitUntilSeen(deps, bucket, read, options);
+  return await readCopy(deps, bucket, work, options);
 }
 
 type Found = LatestCheckpoint | CheckpointPage;
@@ -231,19 +230,19 @@ type Found = LatestCheckpoint | CheckpointPage;
  * a checkpoint that it has found intact.
  */
 async function guardSearch<T extends Found>(
-  parts: GuardParts,
+  deps: GuardParts,
   read: Read,
   work: () => Promise<T>,
   options: CallOptions,
 ) {
-  const bucket = await findForRead(parts, read.bucket, options);
-  const found = await readCopy(parts, bucket, work, options);
+  const bucket = await findForRead(deps, read.bucket, options);
+  const found = await readCopy(deps, bucket, work, options);
   if (bucket === undefined) return found;
   const isUnseen = (url: string) =>
     findUnseenWrite(bucket, checkpointAt(bucket.name, url.slice(`s3://${bucket.name}/`.length))) !== undefined;
   const mayHaveChanged = ({ url, run }: CheckpointInfo) => isUnseen(url) || isUnseen(`${run}${commitsFolder}`);
   if (!intactIn(found).some(mayHaveChanged)) return found;
-  return await readCopy(parts, await waitUntilSeen(parts, bucket, read, options), work, options);
+  return await readCopy(deps, await waitUntilSeen(deps, bucket, read, options), work, options);
 }
 
 function intactIn(found: Found): readonly CheckpointInfo[] {
@@ -253,7 +252,7 @@ function intactIn(found: Found): readonly CheckpointInfo[] {
 
 /** Runs a read on this site's copy, if that can be trusted. `found` is undefined unless the bucket is replicated. */
 async function readCopy<T>(
-  parts: GuardParts,
+  deps: GuardParts,
   found: ReplicatedBucket | undefined,
   work: () => Promise<T>,
   options: CallOptions,
@@ -261,22 +260,22 @@ async function readCopy<T>(
   if (found !== undefined) requireTrustedCopy(found);
   if (found === undefined) return await work();
   if (found.sites.readsLatest !== true)
-    return await (mayBeReplaced(found) ? readSurviving(parts, found, work, options) : work());
+    return await (mayBeReplaced(found) ? readSurviving(deps, found, work, options) : work());
   const { name } = found;
-  await parts.exchange.waitForSites(found, { needsAnswers: false }, options);
+  await deps.exchange.waitForSites(found, { needsAnswers: false }, options);
   const catchUp = async (bucket: BucketRecord) => {
     if (!isReplicated(bucket)) return undefined;
     requireTrustedCopy(bucket);
-    await parts.catchUp.withSources(bucket, options);
+    await deps.catchUp.withSources(bucket, options);
     return bucket;
   };
-  const attempt = () => withCurrentRoles(parts, name, catchUp, options);
+  const attempt = () => withCurrentRoles(deps, name, catchUp, options);
   const before = await attempt().catch(async (error: unknown) => {
     if (!isCopysetError(error, 'site.unreachable') || found.sites.failsOverAutomatically !== true) throw error;
-    await parts.availability.awaitHome(name, { ...options, hasFailed: true });
+    await deps.availability.awaitHome(name, { ...options, hasFailed: true });
     return await attempt();
   });
-  return await settled(parts, { name, before }, work, options);
+  return await settled(deps, { name, before }, work, options);
 }
 
 function mayBeReplaced({ sites }: ReplicatedBucket): boolean {
@@ -288,14 +287,14 @@ function mayBeReplaced({ sites }: ReplicatedBucket): boolean {
  * reads find a version that the standby has reported long ago, and do not wait.
  */
 async function readSurviving<T>(
-  parts: GuardParts,
+  deps: GuardParts,
   before: ReplicatedBucket,
   work: () => Promise<T>,
   options: CallOptions,
 ) {
   const request = { name: before.name, before, isRead: true };
-  const result = await work().catch(confirmRefusal(parts, request, options));
-  if (!sitesWithVersion(result).includes(before.sites.standby?.site ?? '')) await confirm(parts, request, options);
+  const result = await work().catch(confirmRefusal(deps, request, options));
+  if (!sitesWithVersion(result).includes(before.sites.standby?.site ?? '')) await confirm(deps, request, options);
   return result;
 }
 
@@ -309,16 +308,16 @@ function sitesWithVersion(result: unknown): readonly string[] {
  * Resolves with the bucket if it is replicated. A home or writer that has just started first hears from the others. A
  * standby without proof throws the error that makes the S3 API forward the read.
  */
-async function findForRead(parts: GuardParts, name: string, options: CallOptions) {
-  const { contacts } = parts.exchange;
-  const found = await findReplicated(parts, name, options);
+async function findForRead(deps: GuardParts, name: string, options: CallOptions) {
+  const { contacts } = deps.exchange;
+  const found = await findReplicated(deps, name, options);
   if (found === undefined) return undefined;
   const { readsLatest, failsOverAutomatically } = found.sites;
-  const hasWaited = !onlyFollows(found) && (await parts.exchange.waitForSites(found, { needsAnswers: false }, options));
+  const hasWaited = !onlyFollows(found) && (await deps.exchange.waitForSites(found, { needsAnswers: false }, options));
   const needsProof = failsOverAutomatically === true && !(readsLatest === true && onlyFollows(found));
-  const isCurrent = !needsProof || (await mayAnswerFor(parts, found, options));
-  const mayHaveChanged = hasWaited || needsProof || contacts !== parts.exchange.contacts;
-  const bucket = mayHaveChanged ? await findReplicated(parts, name, options) : found;
+  const isCurrent = !needsProof || (await mayAnswerFor(deps, found, options));
+  const mayHaveChanged = hasWaited || needsProof || contacts !== deps.exchange.contacts;
+  const bucket = mayHaveChanged ? await findReplicated(deps, name, options) : found;
   if (!isCurrent && bucket !== undefined) requireHome(bucket);
   return bucket;
 }
@@ -335,10 +334,10 @@ function requireTrustedCopy(bucket: ReplicatedBucket): void {
 }
 
 /** Resolves with the bucket's record once no unseen write concerns the keys. Rejects if that takes too long. */
-async function waitUntilSeen(parts: GuardParts, found: ReplicatedBucket | undefined, keys: Keys, options: CallOptions) {
-  const { clock } = parts.context;
+async function waitUntilSeen(deps: GuardParts, found: ReplicatedBucket | undefined, keys: Keys, options: CallOptions) {
+  const { clock } = deps.context;
   const endMs = clock.monotonicMs() + maxHoldMs;
-  for (let bucket = found; bucket !== undefined; bucket = await findReplicated(parts, bucket.name, options)) {
+  for (let bucket = found; bucket !== undefined; bucket = await findReplicated(deps, bucket.name, options)) {
     const unseen = findUnseenWrite(bucket, keys);
     if (unseen === undefined) return bucket;
     if (clock.monotonicMs() >= endMs) {
@@ -353,44 +352,44 @@ async function waitUntilSeen(parts: GuardParts, found: ReplicatedBucket | undefi
 /** `decides` is true for a write that only the home may make, such as a conditional write. */
 type Write = { readonly bucket: string; readonly key?: string; readonly decides: boolean; readonly addsData?: boolean };
 
-export async function guardWrite<T>(parts: GuardParts, write: Write, work: () => Promise<T>, options: CallOptions) {
-  const before = await admit(parts, write, options);
-  if (write.addsData === true && before !== undefined && parts.catchUp.isStandbyFailing(before))
-    await confirm(parts, { name: write.bucket, before }, options);
-  if (before?.sites.readsLatest === true && isWriter(before.sites)) await seeEarlierWrites(parts, before, options);
-  return await settled(parts, { name: write.bucket, before }, work, options);
+export async function guardWrite<T>(deps: GuardParts, write: Write, work: () => Promise<T>, options: CallOptions) {
+  const before = await admit(deps, write, options);
+  if (write.addsData === true && before !== undefined && deps.catchUp.isStandbyFailing(before))
+    await confirm(deps, { name: write.bucket, before }, options);
+  if (before?.sites.readsLatest === true && isWriter(before.sites)) await seeEarlierWrites(deps, before, options);
+  return await settled(deps, { name: write.bucket, before }, work, options);
 }
 
 type UploadChange = { readonly bucket: string; readonly decides?: boolean };
 
 /** A change of an open upload replaces no object, so it need not wait for the writes of other sites. */
-async function guardUpload<T>(parts: GuardParts, change: UploadChange, work: () => Promise<T>, options: CallOptions) {
-  const before = await admit(parts, { bucket: change.bucket, decides: change.decides === true }, options);
-  return await settled(parts, { name: change.bucket, before }, work, options);
+async function guardUpload<T>(deps: GuardParts, change: UploadChange, work: () => Promise<T>, options: CallOptions) {
+  const before = await admit(deps, { bucket: change.bucket, decides: change.decides === true }, options);
+  return await settled(deps, { name: change.bucket, before }, work, options);
 }
 
 /**
  * Waits until the write may begin, and resolves with the bucket if it is replicated. The store itself refuses a write
  * that this site may not make.
  */
-async function admit(parts: GuardParts, { bucket: name, key, decides }: Write, options: CallOptions) {
-  const { clock } = parts.context;
-  const { contacts } = parts.exchange;
-  let bucket = parts.exchange.isAlone ? undefined : await findReplicated(parts, name, options);
+async function admit(deps: GuardParts, { bucket: name, key, decides }: Write, options: CallOptions) {
+  const { clock } = deps.context;
+  const { contacts } = deps.exchange;
+  let bucket = deps.exchange.isAlone ? undefined : await findReplicated(deps, name, options);
   if (bucket === undefined) return undefined;
-  const hasWaited = await parts.exchange.waitForSites(bucket, { needsAnswers: decides }, options);
-  if (hasWaited || contacts !== parts.exchange.contacts) bucket = await findReplicated(parts, name, options);
+  const hasWaited = await deps.exchange.waitForSites(bucket, { needsAnswers: decides }, options);
+  if (hasWaited || contacts !== deps.exchange.contacts) bucket = await findReplicated(deps, name, options);
   // A standby for which writes wait fences them itself.
-  if (bucket?.sites.standby?.state === 'behind' && !isReplica(bucket)) await mayAnswerFor(parts, bucket, options);
+  if (bucket?.sites.standby?.state === 'behind' && !isReplica(bucket)) await mayAnswerFor(deps, bucket, options);
   const endMs = clock.monotonicMs() + maxHoldMs;
   while (bucket?.sites.hold !== undefined && bucket.sites.hold !== 'restored' && clock.monotonicMs() < endMs) {
     await clock.sleep(holdPollMs, options);
-    bucket = await findReplicated(parts, name, options);
+    bucket = await findReplicated(deps, name, options);
   }
   if (bucket === undefined || key === undefined) return bucket;
   const { sites } = bucket;
   const isMadeHere = sites.home === sites.self || (isWriter(sites) && !decides);
-  return isMadeHere ? await waitUntilSeen(parts, bucket, { key }, options) : bucket;
+  return isMadeHere ? await waitUntilSeen(deps, bucket, { key }, options) : bucket;
 }
 
 /**
@@ -398,16 +397,16 @@ async function admit(parts: GuardParts, { bucket: name, key, decides }: Write, o
  * first, but only with the sites that it can reach, because it must accept writes during a partition.
  */
 export async function seeEarlierWrites(
-  parts: GuardParts,
+  deps: GuardParts,
   bucket: ReplicatedBucket,
   options: CallOptions,
 ): Promise<void> {
-  const { kv, clock } = parts.context;
+  const { kv, clock } = deps.context;
   using limit = deadline(clock, maxWriteDelayMs, 'catching up before a write', options);
   const catchUp = async (site: string) => {
     const report = await readOwnReport(kv, bucket, site, options);
-    if (report !== undefined && !mayAnswer(report.record, parts.wallMs())) return;
-    await parts.catchUp.withSite(bucket, site, limit).catch((error: unknown) => {
+    if (report !== undefined && !mayAnswer(report.record, deps.wallMs())) return;
+    await deps.catchUp.withSite(bucket, site, limit).catch((error: unknown) => {
       if (!isSiteFailure(error) && !isCopysetError(error, 'conflict')) throw error;
     });
   };
@@ -418,17 +417,17 @@ export async function seeEarlierWrites(
 type Request = { readonly name: string; readonly before: ReplicatedBucket | undefined; readonly isRead?: boolean };
 
 /** Runs the work, and holds back its result until that can be trusted. */
-async function settled<T>(parts: GuardParts, request: Request, work: () => Promise<T>, options: CallOptions) {
-  const result = await work().catch(confirmRefusal(parts, request, options));
-  await confirm(parts, request, options);
+async function settled<T>(deps: GuardParts, request: Request, work: () => Promise<T>, options: CallOptions) {
+  const result = await work().catch(confirmRefusal(deps, request, options));
+  await confirm(deps, request, options);
   return result;
 }
 
 /** Returns a handler that holds back the errors which reveal the state of the bucket. */
-function confirmRefusal(parts: GuardParts, request: Request, options: CallOptions) {
+function confirmRefusal(deps: GuardParts, request: Request, options: CallOptions) {
   return async (error: unknown): Promise<never> => {
     if (isCopysetError(error, 'not_found', 'precondition_failed', 'object.locked'))
-      await confirm(parts, request, options);
+      await confirm(deps, request, options);
     throw error;
   };
 }
@@ -437,18 +436,18 @@ function confirmRefusal(parts: GuardParts, request: Request, options: CallOption
  * Waits until the standby has the result, and throws if this site's copy was replaced or restored during the request.
  * The roles are read after the work, because the bucket may have got a standby while a long upload was running.
  */
-async function confirm(parts: GuardParts, { name, before, isRead }: Request, options: CallOptions): Promise<void> {
+async function confirm(deps: GuardParts, { name, before, isRead }: Request, options: CallOptions): Promise<void> {
   // A site that is still in no group reads nothing more, so a failing catalog cannot fail a write that is durable.
-  if (before === undefined && (parts.exchange.isAlone || !(await findReplicated(parts, name, options)))) return;
+  if (before === undefined && (deps.exchange.isAlone || !(await findReplicated(deps, name, options)))) return;
   const wait = async (bucket: BucketRecord) => {
     const { sites } = bucket;
     if (sites === undefined) return;
     if (sites.hold === 'restored' || (before !== undefined && !hasKeptHistory(before.sites, sites)))
       throw new CopysetError('site.unreachable', `This site stopped serving bucket ${name} during the request`);
     if (!isReplicated(bucket)) return;
-    const standby = isRead === true ? parts.sender.standbyOf(bucket) : undefined;
-    if (standby === undefined || !(await parts.catchUp.hasConfirmedAll(bucket, standby.site, options)))
-      await parts.catchUp.waitForStandby(bucket, options);
+    const standby = isRead === true ? deps.sender.standbyOf(bucket) : undefined;
+    if (standby === undefined || !(await deps.catchUp.hasConfirmedAll(bucket, standby.site, options)))
+      await deps.catchUp.waitForStandby(bucket, options);
   };
-  await withCurrentRoles(parts, name, wait, options);
+  await withCurrentRoles(deps, name, wait, options);
 }

@@ -3,7 +3,7 @@ import { equalBytes } from '../../../../base/bytes.ts';
 import { MiB } from '../../../../base/units.ts';
 import { versionCodec } from '../../../../store/catalog/records/version.ts';
 import { type ReplicatedBucket, requireHome } from '../../../../store/catalog/replicated.ts';
-import type { BlockParts } from '../../blocks/intakes.ts';
+import type { BlockDependencies } from '../../blocks/intakes.ts';
 import type { PeerMethod, Question } from '../../peers.ts';
 import type { BucketRequest } from '../../protocol/messages.ts';
 import { findAgreed } from '../../roles/agree.ts';
@@ -31,7 +31,7 @@ type Call = ProgressOptions & { readonly bucket: ReplicatedBucket; readonly site
 const versionsPerList = 1_000;
 const bytesPerAnswer = MiB;
 
-export function serveVerification(deps: BlockParts): PeerMethod[] {
+export function serveVerification(deps: BlockDependencies): PeerMethod[] {
   const { kv, clock } = deps.context;
   const serving = <Q extends BucketRequest, A>(
     question: Question<Q, A>,

@@ -3,7 +3,7 @@
 import { present } from '../../../../base/assert.ts';
 import { once } from '../../../../base/collections/memoize.ts';
 import { isReplicated } from '../../../../store/catalog/replicated.ts';
-import type { BlockParts } from '../../blocks/intakes.ts';
+import type { BlockDependencies } from '../../blocks/intakes.ts';
 import type { PeerMethod } from '../../peers.ts';
 import type { ProgressOptions } from '../../roles/long-calls.ts';
 import { keepSchedule } from './results.ts';
@@ -18,7 +18,7 @@ export const loadVerification = once(async () => ({
   ...(await import('./serve.ts')),
 }));
 
-export function verificationMethods(deps: BlockParts): PeerMethod[] {
+export function verificationMethods(deps: BlockDependencies): PeerMethod[] {
   return methodNames.map((name) => ({
     name,
     async *answer(peer, request, options) {
@@ -29,7 +29,7 @@ export function verificationMethods(deps: BlockParts): PeerMethod[] {
 }
 
 /** Verifies each replica in this site whose period has ended. A scheduled verification never repairs. */
-export async function verifyWhatIsDue(deps: BlockParts, options: ProgressOptions): Promise<void> {
+export async function verifyWhatIsDue(deps: BlockDependencies, options: ProgressOptions): Promise<void> {
   for (const bucket of await deps.context.buckets.where(isReplicated, options)) {
     if (!deps.isCoordinator() || !(await keepSchedule(deps, bucket, options))) continue;
     await (await loadVerification()).verifyOwnCopy(deps, bucket, { ...options, repair: false, isScheduled: true });

@@ -16,7 +16,7 @@ import type { VersionName, VersionRecord } from '../../../../store/catalog/recor
 import { isReplicated, type ReplicatedBucket, sitesOf } from '../../../../store/catalog/replicated.ts';
 import { versionIdOf } from '../../../../store/catalog/stamps.ts';
 import { Candidates } from '../../blocks/bases/candidates.ts';
-import type { BlockParts } from '../../blocks/intakes.ts';
+import type { BlockDependencies } from '../../blocks/intakes.ts';
 import { LinkRun, newSmallMemory } from '../../link/link-run.ts';
 import { idOf } from '../../protocol/core/merge.ts';
 import type { VerifyRequest } from '../../replication.ts';
@@ -39,7 +39,7 @@ const progressMs = 1_000;
 const nothing = { versions: 0, found: 0, repaired: 0, differences: [] };
 
 /** See `Replication.verify`. */
-export async function* verifySites(deps: BlockParts, request: VerifyRequest, options: CallOptions) {
+export async function* verifySites(deps: BlockDependencies, request: VerifyRequest, options: CallOptions) {
   const { clock } = deps.context;
   const { repair = false } = request;
   for (const { bucket, replica } of await chooseReplicas(deps, request, options)) {
@@ -69,7 +69,11 @@ function stateOf({ found, repaired, error }: Outcome): Verification['state'] {
 }
 
 /** Returns the replicas to verify. This site equals another site if each of them is the home or equals the home. */
-async function chooseReplicas({ context, readGroup }: BlockParts, { site, bucket }: VerifyRequest, call: CallOptions) {
+async function chooseReplicas(
+  { context, readGroup }: BlockDependencies,
+  { site, bucket }: VerifyRequest,
+  call: CallOptions,
+) {
   const { kv } = context;
   const { self, sites = [] } = (await readGroup(call)) ?? {};
   if (site !== undefined && site === self?.name)
@@ -97,7 +101,7 @@ function explain(error: unknown, { signal }: CallOptions): string {
   return `${message.charAt(0).toUpperCase()}${message.slice(1)}.${advice}`;
 }
 
-type Other = Partner & { readonly deps: BlockParts };
+type Other = Partner & { readonly deps: BlockDependencies };
 
 /** Starts a run that fetches blocks from the partner and changes the bucket while the link keeps running. */
 export function runBeside({ deps, bucket, site: source }: Other, options: CallOptions): Promise<LinkRun> {
@@ -107,7 +111,7 @@ export function runBeside({ deps, bucket, site: source }: Other, options: CallOp
 }
 
 /** Compares this replica with its home, and stores the result in both sites. A failure is part of the result. */
-export async function verifyOwnCopy(deps: BlockParts, bucket: ReplicatedBucket, options: VerifyOptions) {
+export async function verifyOwnCopy(deps: BlockDependencies, bucket: ReplicatedBucket, options: VerifyOptions) {
   const call = { signal: options.signal };
   const { self: replica, home: site } = bucket.sites;
   const home = { deps, bucket, site };

@@ -8,13 +8,13 @@ import type { Announcer } from './announcer.ts';
 import { WriteTransfer } from './write-transfer.ts';
 
 export function sendDataFirst(
-  parts: GuardParts & { readonly announcer: Announcer },
+  deps: GuardParts & { readonly announcer: Announcer },
   store: ObjectStore,
 ): Wrapper<ObjectStore> {
-  const { sender, announcer, exchange } = parts;
+  const { sender, announcer, exchange } = deps;
   const write = async <O extends WithStandby, T>(path: ObjectPath, options: O, work: (options: O) => Promise<T>) => {
     if (exchange.isAlone) return await work(options);
-    using toStandby = new WriteTransfer(parts, sender, path);
+    using toStandby = new WriteTransfer(deps, sender, path);
     return await work({ ...options, toStandby });
   };
   const announce = (upload: UploadPath, part: PartInfo) => {

@@ -3,14 +3,14 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
 import { sourcesOf } from '../../../../store/catalog/replicated.ts';
 import { orderFor } from '../../blocks/intake.ts';
-import type { BlockParts } from '../../blocks/intakes.ts';
+import type { BlockDependencies } from '../../blocks/intakes.ts';
 import { answering, type Peer, type PeerMethod } from '../../peers.ts';
 import { announceParts, storeData } from '../../protocol/data-messages.ts';
 import type { BucketRequest } from '../../protocol/messages.ts';
 import { findAgreed } from '../../roles/agree.ts';
 import { answeringLong } from '../../roles/long-calls.ts';
 
-export function serveData(deps: BlockParts): PeerMethod[] {
+export function serveData(deps: BlockDependencies): PeerMethod[] {
   const { intakes, context } = deps;
   const findBucket = async (request: BucketRequest, peer: Peer, options: CallOptions) => {
     const bucket = await findAgreed(deps, request, peer, options);
