@@ -1,6 +1,6 @@
 /** The tokens of sign-in links. A token names an access key, but contains nothing that could sign a request. */
 import { hex } from '../../base/bytes.ts';
-import type { ConsoleDependencies } from './parts.ts';
+import type { ConsoleDependencies } from './dependencies.ts';
 import { seal, unseal } from './seal.ts';
 
 export type Link = { readonly id: string; readonly accessKeyId: string; readonly expiresAtMs: number };

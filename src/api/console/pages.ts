@@ -5,7 +5,7 @@ import { extname, join } from 'node:path';
 import { getMimeType } from 'hono/utils/mime';
 import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { ConsoleDependencies } from './parts.ts';
+import type { ConsoleDependencies } from './dependencies.ts';
 import type { Visit } from './visit.ts';
 
 /** A file at the top of the directory or in `assets`. The pattern admits no other directory, and no hidden file. */

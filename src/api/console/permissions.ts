@@ -9,7 +9,7 @@ import type { User as KeyUser } from '../../store/access/credentials.ts';
 import { mayCall } from '../admin/authorize.ts';
 import type { Authorizer } from '../s3/authorizer.ts';
 import { contextOf } from '../s3/sender-context.ts';
-import type { ConsoleDependencies } from './parts.ts';
+import type { ConsoleDependencies } from './dependencies.ts';
 import type { User } from './sessions.ts';
 
 /** An action that this server does not know is not allowed. */

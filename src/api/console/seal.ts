@@ -1,7 +1,7 @@
 /** Encrypts what the console gives to browsers and expects back, so that no node has to store it. */
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
-import type { ConsoleDependencies } from './parts.ts';
+import type { ConsoleDependencies } from './dependencies.ts';
 
 /** Returns base64url. `label` says what the text is for, and only the same label opens it. */
 export function seal(deps: Pick<ConsoleDependencies, 'secret' | 'random'>, text: string, label: string): string {

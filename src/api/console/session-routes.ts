@@ -13,7 +13,7 @@ import { readBody } from '../admin/http/handle.ts';
 import type { Authorizer } from '../s3/authorizer.ts';
 import { contextOf } from '../s3/sender-context.ts';
 import { askAgainCookie, setCookie } from './cookies.ts';
-import type { ConsoleDependencies } from './parts.ts';
+import type { ConsoleDependencies } from './dependencies.ts';
 import { checkPermissions, placesOf } from './permissions.ts';
 import { type Sessions, sessionMs, type User } from './sessions.ts';
 import { s3UrlOf, share } from './share.ts';

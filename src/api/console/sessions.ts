@@ -29,7 +29,7 @@ import { HeaderFields, type RequestHead } from '../s3/request.ts';
 import type { Sender } from '../s3/sender-context.ts';
 import { Authenticator } from '../s3/signature/authenticate.ts';
 import { readCookie, setCookie } from './cookies.ts';
-import type { ConsoleDependencies } from './parts.ts';
+import type { ConsoleDependencies } from './dependencies.ts';
 import { seal, unseal } from './seal.ts';
 import type { Visit } from './visit.ts';
 

@@ -11,7 +11,7 @@ import { issueTemporaryCredentials } from '../../store/access/temporary-credenti
 import type { Authorizer } from '../s3/authorizer.ts';
 import { maxExpiresSeconds } from '../s3/signature/presigned.ts';
 import { attachment } from './browser-transport.ts';
-import type { ConsoleDependencies } from './parts.ts';
+import type { ConsoleDependencies } from './dependencies.ts';
 import type { User } from './sessions.ts';
 import type { Visit } from './visit.ts';
 

@@ -6,8 +6,8 @@ import { CopysetError } from '../../base/errors.ts';
 import type { SignIn } from '../../contracts/admin/console-contract.ts';
 import { CredentialFinder } from '../../store/access/temporary-credentials.ts';
 import { hideInternals } from '../admin/key-gate.ts';
+import type { ConsoleDependencies } from './dependencies.ts';
 import { readLink } from './links.ts';
-import type { ConsoleDependencies } from './parts.ts';
 import type { Visit } from './visit.ts';
 
 const attempts = { perAddress: 10, windowMs: 60_000, addresses: 10_000 };

@@ -16,7 +16,7 @@ import { maxRolesInSession } from '../../store/access/temporary-credentials.ts';
 import { describeClaims, holderOf, isTrusted, type JwtClaims } from '../openid/jwt-claims.ts';
 import { type Attempt, SignOn } from '../openid/sign-on.ts';
 import { askAgainCookie, readCookie, setCookie } from './cookies.ts';
-import type { ConsoleDependencies, SignOnDependencies } from './parts.ts';
+import type { ConsoleDependencies, SignOnDependencies } from './dependencies.ts';
 import { seal, unseal } from './seal.ts';
 import type { Sessions } from './sessions.ts';
 import type { Visit } from './visit.ts';

@@ -20,7 +20,7 @@ import { defaultS3Limits, minHeldBytes } from '../s3/limits.ts';
 import { parseQuery } from '../s3/request.ts';
 import { S3Api } from '../s3/s3-api.ts';
 import { BrowserTransport } from './browser-transport.ts';
-import type { ConsoleDependencies } from './parts.ts';
+import type { ConsoleDependencies } from './dependencies.ts';
 import type { Sessions, User } from './sessions.ts';
 
 /** Half of the listener's connections, so that transfers leave room for the admin API. */
