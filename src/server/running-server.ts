@@ -20,7 +20,7 @@ import type { NodeSettings } from '../store/cluster/open-node.ts';
 import type { ManagedNode } from '../store/managed-etcd/managed-node.ts';
 import type { SiteTls } from '../store/managed-etcd/site-certificate.ts';
 import type { PeerSettings } from '../store/managed-etcd/start-node.ts';
-import type { KeySettings } from './connect-keys.ts';
+import type { KeySettings } from '../store/runtime/key-sources.ts';
 import type { LastingParts } from './lasting-parts.ts';
 
 export type ListenAddress = { readonly host: string; readonly port: number };

@@ -7,7 +7,7 @@ import { readBackupKey, rootKeyOf } from '../contracts/options/secret-files.ts';
 import { checkBucketName, refuseReservedName } from '../contracts/s3/names.ts';
 import { absoluteLocation } from '../contracts/storage/volume-location.ts';
 import { checkAllowedDirectories } from './allowed-directories.ts';
-import { checkKeySettings } from './connect-keys.ts';
+import { checkKeySettings } from '../store/runtime/key-sources.ts';
 import { managedOptions } from './managed-options.ts';
 import type { ServerOptions } from './running-server.ts';
 import { ownClusterOf, signOnOf } from './sign-on-options.ts';

@@ -19,7 +19,7 @@ import {
   failIfUnrestorable,
   listSnapshots,
 } from '../../features/backup/service/snapshots.ts';
-import { type KeySettings, openNamedKeys } from '../connect-keys.ts';
+import { type KeySettings, openNamedKeys } from '../../store/runtime/key-sources.ts';
 
 /** Rejects with `not_found` if there are no backups, because the URL is probably wrong. */
 export function listBackups(location: Location): Promise<SnapshotList> {

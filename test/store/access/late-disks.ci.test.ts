@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { silentLog } from '../../../src/base/observe/log.ts';
-import { RootKeyKeeper } from '../../../src/server/keep-root-key.ts';
+import { RootKeyKeeper } from '../../../src/store/runtime/keep-root-key.ts';
 import { keyOfVolumes } from '../../../src/store/startup/directory/root-key.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
 

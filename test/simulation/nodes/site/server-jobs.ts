@@ -24,10 +24,8 @@ import { Notifier } from '../../../../src/features/events/notifier.ts';
 import { DifferenceSender } from '../../../../src/features/sites/blocks/differences/sender.ts';
 import { startSites } from '../../../../src/features/sites/start.ts';
 import { Targets } from '../../../../src/features/targets/targets.ts';
-import { meteredKv, volumeMeter } from '../../../../src/server/monitoring/metered.ts';
 import { watchVolumes } from '../../../../src/server/monitoring/monitoring.ts';
 import { storeMetrics } from '../../../../src/server/monitoring/status-metrics.ts';
-import { startDate } from '../../../../src/server/start-date.ts';
 import { ServerAccount } from '../../../../src/store/access/credentials.ts';
 import type { openNode } from '../../../../src/store/cluster/open-node.ts';
 import type { Kv } from '../../../../src/store/kv/kv.ts';
@@ -40,6 +38,8 @@ import { startEarlyWarnings } from '../../../../src/store/maintenance/early-warn
 import { type RuleJobOptions, startLifecycle } from '../../../../src/store/maintenance/lifecycle.ts';
 import type { StoreDate } from '../../../../src/store/maintenance/store-date.ts';
 import { createObjectStore } from '../../../../src/store/object/object-store.ts';
+import { meteredKv, volumeMeter } from '../../../../src/store/runtime/metered.ts';
+import { startDate } from '../../../../src/store/runtime/start-date.ts';
 import type { Volume } from '../../../../src/store/volume/volume.ts';
 import type { Process } from '../process.ts';
 

@@ -1,19 +1,19 @@
 /** Lets a node say on its admin socket why it has no catalog or does not serve yet, and what to do. */
-import { startLocalAdmin } from '../api/admin/http/server.ts';
-import type { CallOptions } from '../base/async/abort.ts';
-import { deadline, settlesWithin, systemClock } from '../base/clock.ts';
-import { CopysetError, isCopysetError } from '../base/errors.ts';
-import type { JobProgress } from '../base/jobs/job-progress.ts';
-import { silentLog } from '../base/observe/log.ts';
-import { cmd, sh } from '../base/shell.ts';
-import type { AdminService } from '../contracts/admin/contract.ts';
-import { movedNodesAdvice, slowDiskHint } from '../contracts/admin/managed-members.ts';
-import { type OperationName, operationNames, operations } from '../contracts/admin/operations.ts';
-import { describeSystemDisk } from '../contracts/admin/system-disk.ts';
-import type { ManagedNode } from '../store/managed-etcd/managed-node.ts';
-import { answerOf } from '../store/managed-etcd/members/dependencies.ts';
-import { describeMove } from '../store/managed-etcd/open-store.ts';
-import type { Monitoring } from './monitoring/monitoring.ts';
+import { startLocalAdmin } from '../../api/admin/http/server.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { deadline, settlesWithin, systemClock } from '../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { JobProgress } from '../../base/jobs/job-progress.ts';
+import { silentLog } from '../../base/observe/log.ts';
+import { cmd, sh } from '../../base/shell.ts';
+import type { AdminService } from '../../contracts/admin/contract.ts';
+import { movedNodesAdvice, slowDiskHint } from '../../contracts/admin/managed-members.ts';
+import { type OperationName, operationNames, operations } from '../../contracts/admin/operations.ts';
+import { describeSystemDisk } from '../../contracts/admin/system-disk.ts';
+import type { Monitoring } from '../../server/monitoring/monitoring.ts';
+import type { ManagedNode } from '../managed-etcd/managed-node.ts';
+import { answerOf } from '../managed-etcd/members/dependencies.ts';
+import { describeMove } from '../managed-etcd/open-store.ts';
 
 /** Refuses every operation with `not_serving` until `open` has ended. The data directory must be locked. */
 export async function explainWhileWaiting<T>(
@@ -116,7 +116,7 @@ const reportTimeoutMs = 1_000;
 
 async function findFullDisks(node: ManagedNode, call: CallOptions | undefined) {
   // The code for managed etcd is loaded on demand, because its libraries delay the start.
-  const { memberReportCall } = await import('../store/managed-etcd/members/connection.ts');
+  const { memberReportCall } = await import('../managed-etcd/members/connection.ts');
   const { record, voters } = node.file;
   using limit = deadline(systemClock, reportTimeoutMs, 'asking the nodes about their disks', call);
   const asking = record.nodes

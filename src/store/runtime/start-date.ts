@@ -1,8 +1,8 @@
 /** Starts keeping the store's date, and connects it with the clocks of the other nodes. */
-import type { CallOptions } from '../base/async/abort.ts';
-import type { JobRunner } from '../base/jobs/runner.ts';
-import type { Cluster } from '../store/cluster/cluster.ts';
-import { StoreDate, type StoreDateOptions } from '../store/maintenance/store-date.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { JobRunner } from '../../base/jobs/runner.ts';
+import type { Cluster } from '../cluster/cluster.ts';
+import { StoreDate, type StoreDateOptions } from '../maintenance/store-date.ts';
 
 type Dependencies = Omit<StoreDateOptions, 'vote'> & {
   readonly runner: JobRunner;

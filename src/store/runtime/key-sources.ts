@@ -2,15 +2,15 @@
 import { existsSync } from 'node:fs';
 import { realpath } from 'node:fs/promises';
 import { sep } from 'node:path';
-import { systemClock } from '../base/clock.ts';
-import { KeyRing } from '../base/encryption/key-ring.ts';
-import { Transit } from '../base/encryption/transit.ts';
-import { CopysetError } from '../base/errors.ts';
-import { readTextFile } from '../base/text/text-file.ts';
-import { readUsedKeys } from '../store/catalog/used-keys.ts';
-import type { KeySources } from '../store/object/context.ts';
-import { createMasterKeys, defaultMasterKeyFile, readMasterKeys } from '../store/startup/master-key-file.ts';
-import type { OpenStore } from '../store/startup/prepare-store.ts';
+import { systemClock } from '../../base/clock.ts';
+import { KeyRing } from '../../base/encryption/key-ring.ts';
+import { Transit } from '../../base/encryption/transit.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { readTextFile } from '../../base/text/text-file.ts';
+import { readUsedKeys } from '../catalog/used-keys.ts';
+import type { KeySources } from '../object/context.ts';
+import { createMasterKeys, defaultMasterKeyFile, readMasterKeys } from '../startup/master-key-file.ts';
+import type { OpenStore } from '../startup/prepare-store.ts';
 
 export type KeySettings = {
   /** By default, the file in the data directory is used if there is one. */

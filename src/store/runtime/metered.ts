@@ -2,10 +2,10 @@
 import type { Clock } from '../../base/clock.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import { type CounterSeries, fineLatencyBounds, type Metrics } from '../../base/observe/metrics/metrics.ts';
-import { type Kv, withCommit } from '../../store/kv/kv.ts';
-import type { PageCache } from '../../store/volume/page-cache.ts';
-import type { Volume } from '../../store/volume/volume.ts';
-import { wrapVolume } from '../../store/volume/wrap-volume.ts';
+import { type Kv, withCommit } from '../kv/kv.ts';
+import type { PageCache } from '../volume/page-cache.ts';
+import type { Volume } from '../volume/volume.ts';
+import { wrapVolume } from '../volume/wrap-volume.ts';
 
 /** Measures the duration of commits. No write can be faster than its commit. */
 export function meteredKv(kv: Kv, metrics: Metrics, clock: Clock): Kv {

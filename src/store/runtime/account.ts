@@ -1,12 +1,12 @@
 /** Connects the account of a server to the files that hold its root key. */
 
-import type { AccessKey } from '../store/access/credentials.ts';
-import { ServerAccount } from '../store/access/credentials.ts';
-import { accountIdOfStore } from '../store/catalog/records/store-entry.ts';
-import { openOsDisk } from '../store/disk/os/os-disk.ts';
-import { replaceRootKey, saveNextRootKey } from '../store/startup/directory/root-key.ts';
-import type { OpenStore } from '../store/startup/prepare-store.ts';
-import type { ServerOptions } from './running-server.ts';
+import type { ServerOptions } from '../../server/running-server.ts';
+import type { AccessKey } from '../access/credentials.ts';
+import { ServerAccount } from '../access/credentials.ts';
+import { accountIdOfStore } from '../catalog/records/store-entry.ts';
+import { openOsDisk } from '../disk/os/os-disk.ts';
+import { replaceRootKey, saveNextRootKey } from '../startup/directory/root-key.ts';
+import type { OpenStore } from '../startup/prepare-store.ts';
 
 type Dependencies = Pick<OpenStore, 'key' | 'store'>;
 type Settings = Pick<ServerOptions, 'directory' | 'catalog' | 'rootKey' | 'rootKeyDirectory'>;

@@ -1,11 +1,11 @@
 /** Lets a node with managed etcd admit other nodes while its store serves, and reports an unfinished `node rekey`. */
 
-import { throwIfBug } from '../base/errors.ts';
-import { issue } from '../contracts/admin/issues.ts';
-import type { Feature, Host, Report } from '../store/admin/feature.ts';
-import { disksByNode } from '../store/cluster/lost-nodes.ts';
-import { findNextSiteKey } from '../store/startup/site/site-key.ts';
-import type { ServerOptions } from './running-server.ts';
+import { throwIfBug } from '../../base/errors.ts';
+import { issue } from '../../contracts/admin/issues.ts';
+import type { ServerOptions } from '../../server/running-server.ts';
+import type { Feature, Host, Report } from '../admin/feature.ts';
+import { disksByNode } from '../cluster/lost-nodes.ts';
+import { findNextSiteKey } from '../startup/site/site-key.ts';
 
 export function connectAdmission({ options, stack, storage, store, account }: Host<ServerOptions>): void {
   const { managed } = options;

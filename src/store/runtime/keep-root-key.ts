@@ -1,19 +1,19 @@
 /** Keeps the shares of the root key in line with the volumes, while they come and go. */
 
-import { raceAbort } from '../base/async/abort.ts';
-import { Semaphore } from '../base/async/semaphore.ts';
-import { deadline, systemClock } from '../base/clock.ts';
-import { diskNamesOfNew } from '../base/os/mounts.ts';
-import { systemRandom } from '../base/random.ts';
-import { issue, type Offer } from '../contracts/admin/issues.ts';
-import type { VolumeId } from '../contracts/storage/ids.ts';
-import type { Feature, Host, Report } from '../store/admin/feature.ts';
-import type { VolumeEntry } from '../store/catalog/records/volume-entry.ts';
-import { hasWholeSecret, type KeyPlaces } from '../store/startup/directory/key-shares.ts';
-import { spreadRootKey } from '../store/startup/directory/root-key.ts';
-import { chooseHolders, keyPlacesOf } from '../store/startup/directory/root-key-holders.ts';
-import type { StoreDirectory } from '../store/startup/directory/store-directory.ts';
-import type { ServerOptions } from './running-server.ts';
+import { raceAbort } from '../../base/async/abort.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import { deadline, systemClock } from '../../base/clock.ts';
+import { diskNamesOfNew } from '../../base/os/mounts.ts';
+import { systemRandom } from '../../base/random.ts';
+import { issue, type Offer } from '../../contracts/admin/issues.ts';
+import type { VolumeId } from '../../contracts/storage/ids.ts';
+import type { ServerOptions } from '../../server/running-server.ts';
+import type { Feature, Host, Report } from '../admin/feature.ts';
+import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
+import { hasWholeSecret, type KeyPlaces } from '../startup/directory/key-shares.ts';
+import { spreadRootKey } from '../startup/directory/root-key.ts';
+import { chooseHolders, keyPlacesOf } from '../startup/directory/root-key-holders.ts';
+import type { StoreDirectory } from '../startup/directory/store-directory.ts';
 
 /** So many data directories keep the key safe enough, so that the volumes of a larger site need nothing. */
 const enoughNodes = 3;
