@@ -312,6 +312,28 @@ export const modules: Readonly<Record<string, Module>> = {
       'Features add their own operations through one contract.',
     ],
   },
+  'store/runtime': {
+    imports: [
+      'store/disk',
+      'store/rpc',
+      'store/kv',
+      'store/catalog',
+      'store/migrations',
+      'store/volume',
+      'store/cache',
+      'store/access',
+      'store/object',
+      'store/startup',
+      'store/maintenance',
+      'store/cluster',
+      'store/managed-etcd',
+      'store/admin',
+    ],
+    purpose: [
+      'Opens a store and starts its background work, in the right order.',
+      'A server uses it instead of connecting the other modules itself.',
+    ],
+  },
   'api/openid': {
     imports: ['store/access'],
     purpose: [
@@ -447,6 +469,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/maintenance',
       'store/cluster',
       'store/managed-etcd',
+      'store/runtime',
       'api/openid',
       'api/s3',
       'store/admin',

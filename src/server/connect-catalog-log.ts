@@ -1,14 +1,14 @@
 /** Connects a site's own etcd to the log that the copy of its catalog has while there is a sole voter. */
+
 import type { OwnEtcd } from '../features/backup/catalog-copy/keep-log.ts';
 import { LogGate } from '../features/backup/catalog-copy/log-writer.ts';
-import type { ManagedNode } from '../store/managed-etcd/managed-node.ts';
-import type { OpenCatalog } from '../store/startup/catalog/open-catalog.ts';
+import type { OpenedStore, StoreOptions } from '../store/runtime/open-store.ts';
 
 /** The commits of the returned catalog wait for the log. Without a managed node, the catalog stays as it is. */
 export function connectCatalogLog(
-  catalog: OpenCatalog,
-  node: ManagedNode | undefined,
-): { readonly catalog: OpenCatalog; readonly etcd: OwnEtcd | undefined } {
+  catalog: OpenedStore['catalog'],
+  node: StoreOptions['managed'],
+): { readonly catalog: OpenedStore['catalog']; readonly etcd: OwnEtcd | undefined } {
   if (node === undefined) return { catalog, etcd: undefined };
   const etcd: OwnEtcd = {
     gate: new LogGate(),

@@ -4,7 +4,6 @@ import type { Writable } from 'node:stream';
 import type { OwnCluster } from '../api/openid/known-issuers.ts';
 import type { SignOnSettings } from '../api/openid/sign-on.ts';
 import type { CertificateFiles } from '../api/s3/http/certificate-files.ts';
-import type { InitialVolumes } from '../base/config/initial-volumes.ts';
 import type { InheritedValues } from '../base/config/site-settings.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { JobRunner } from '../base/jobs/runner.ts';
@@ -15,27 +14,18 @@ import type { BackupSettings } from '../features/backup/service/parts.ts';
 import type { EventSettings } from '../features/events/start.ts';
 import type { HubSettings } from '../features/hub/settings.ts';
 import type { SiteSettings } from '../features/sites/start.ts';
-import type { AccessKey } from '../store/access/credentials.ts';
-import type { NodeSettings } from '../store/cluster/open-node.ts';
-import type { ManagedNode } from '../store/managed-etcd/managed-node.ts';
 import type { SiteTls } from '../store/managed-etcd/site-certificate.ts';
 import type { PeerSettings } from '../store/managed-etcd/start-node.ts';
-import type { KeySettings } from '../store/runtime/key-sources.ts';
+import type { StoreOptions } from '../store/runtime/open-store.ts';
 import type { LastingParts } from './lasting-parts.ts';
 
 export type ListenAddress = { readonly host: string; readonly port: number };
 
-export type ServerOptions = OwnOptions & NodeSettings & KeySettings & BackendSettings & FeatureSettings;
+export type ServerOptions = OwnOptions & StoreOptions & BackendSettings & FeatureSettings;
 
 type FeatureSettings = SiteSettings & BackupSettings & CatalogCopySettings & EventSettings & HubSettings;
 
 type OwnOptions = {
-  /** Absolute path of the data directory. */
-  readonly directory: string;
-  /** The URL of PostgreSQL or etcd. If undefined, the catalog is in SQLite with journals. */
-  readonly catalog: string | undefined;
-  /** Set if `catalog` is `managed`. It comes from start-managed.ts, and outlives this server. */
-  readonly managed?: ManagedNode | undefined;
   /** Runs the jobs of start-managed.ts. This server reports them with its own. */
   readonly outerRunner?: JobRunner | undefined;
   /** Set by a caller that starts the server again after a failure. */
@@ -45,15 +35,10 @@ type OwnOptions = {
   readonly peerSettings?: PeerSettings | undefined;
   /** Set if the node signs the certificate of `tls` itself. */
   readonly siteTls?: SiteTls | undefined;
-  /** URLs of cache tiers on other servers, in the order in which they are asked. */
-  readonly cache: readonly string[];
   /** The address of the S3 API. Port 0 selects a free port. */
   readonly listen: ListenAddress;
   /** The number of data threads. With 0, the main thread serves the S3 API; `auto` depends on the number of cores. */
   readonly threads: number | 'auto';
-  readonly verifyReads: 'window' | 'always';
-  /** Whether data is fetched ahead of sequential reads. */
-  readonly readAhead: 'on' | 'off';
   /** Domains for virtual-hosted bucket names. */
   readonly hostDomains: readonly string[];
   /** Addresses or ranges of the proxies that are trusted to report the client's address. */
@@ -83,34 +68,10 @@ type OwnOptions = {
   readonly kubernetes?: OwnCluster | undefined;
   /** The address that serves metrics and health checks. Port 0 selects a free port. */
   readonly metricsListen: ListenAddress;
-  /** The volumes to create at the first start. Later starts do not create volumes. */
-  readonly volumes: InitialVolumes;
-  /** By default, the key is created at the first start and stored in the data directory. */
-  readonly rootKey?: AccessKey | undefined;
-  /** The directory that `rootKey` was read from, if it is not configured. A replacement is stored there. */
-  readonly rootKeyDirectory?: string | undefined;
-  /**
-   * The number of copies (M), fixed at the first start. The default is 3, or the number of volumes if that is smaller.
-   */
-  readonly copies: number | undefined;
   /** The buckets that are created at each start if they are missing. */
   readonly buckets?: readonly string[];
-  readonly blockBytes: number;
   /** The memory budget for bodies and blocks. */
   readonly memoryBytes: number;
-  readonly scrubPeriodMs: number;
-  /** The pause between two garbage collections while all volumes have space. */
-  readonly collectPeriodMs: number;
-  /** How long deleted data stays readable for downloads that have begun. */
-  readonly keepDeletedMs?: number | undefined;
-  /** A volume that is offline for this long is replaced. */
-  readonly lostAfterMs: number;
-  /** How long a disk or node must stay slow to be reported, and the least time between two incidents of disk errors. */
-  readonly warnAfterMs: number;
-  /** Whether a disk whose errors keep growing is drained. */
-  readonly autoDrain: 'on' | 'off';
-  /** The most bytes per second that repair writes to one volume. */
-  readonly repairRate?: number | undefined;
   /** How long running requests may continue after shutdown begins. */
   readonly drainTimeoutMs: number;
   readonly logLevel: 'debug' | 'info' | 'warn' | 'error';

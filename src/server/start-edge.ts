@@ -1,18 +1,17 @@
 /** Starts the process of an edge: its directory, its S3 API, its metrics, and the admin API on a Unix socket. */
+
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { Writable } from 'node:stream';
 import { startLocalAdmin } from '../api/admin/http/server.ts';
 import { defaultS3Limits } from '../api/s3/limits.ts';
 import { fromUtf8, utf8 } from '../base/bytes.ts';
-import { steadyClock, systemClock } from '../base/clock.ts';
+import { systemClock } from '../base/clock.ts';
 import { edgeOptions } from '../base/config/edge-options.ts';
 import { type BlockEncryption, encryptsBlocks } from '../base/config/node-options.ts';
 import type { Address } from '../base/config/value.ts';
-import { CopysetError, isCopysetError } from '../base/errors.ts';
-import { BlockMemory, trimPauseMs } from '../base/memory/block-memory.ts';
-import { systemRandom } from '../base/random.ts';
-import { MiB } from '../base/units.ts';
+import { CopysetError } from '../base/errors.ts';
+import { trimPauseMs } from '../base/memory/block-memory.ts';
 import { version } from '../base/version.ts';
 import type { AdminService } from '../contracts/admin/contract.ts';
 import { edgeSettingsName as settingsPath } from '../contracts/admin/edge-directory.ts';
@@ -27,19 +26,14 @@ import type { ServedView } from '../features/edge/served-view.ts';
 import { parseToken } from '../features/edge/site/token.ts';
 import { viewLimits } from '../features/edge/view.ts';
 import { hubBucketsOf } from '../features/hub/settings.ts';
-import { MemoryCache } from '../store/cache/memory-cache.ts';
-import { Stamps } from '../store/catalog/stamps.ts';
 import type { Disk } from '../store/disk/disk.ts';
 import { openOsDisk } from '../store/disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../store/disk/whole-file.ts';
-import { migrateEdge } from '../store/migrations/edge.ts';
 import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
-import { databasePath, openVerified, removeDatabase } from '../store/startup/catalog/database.ts';
-import { makeDirectory } from '../store/startup/directory/make-directory.ts';
-import { assembleStorage } from '../store/startup/storage.ts';
-import { divideMemory, type MemoryShares } from './memory-shares.ts';
-import { lentCounter, memoryMetrics } from './monitoring/data-path-metrics.ts';
-import { type Monitoring, startMonitoring } from './monitoring/monitoring.ts';
+import { lockEdgeDirectory, migrateEdgeDirectory, openEdgeStorage } from '../store/runtime/edge-storage.ts';
+import { divideMemory } from './memory-shares.ts';
+import { memoryMetrics } from './monitoring/data-path-metrics.ts';
+import { startMonitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
 import { serveClients } from './serve-s3.ts';
 import type { S3Settings } from './start-on-store.ts';
@@ -75,9 +69,7 @@ const verifiedForMs = 10 * 60_000;
 export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge> {
   await using stack = new AsyncDisposableStack();
   const { directory } = options;
-  await makeDirectory(directory);
-  const home = openOsDisk(directory);
-  stack.adopt(await home.lock('lock'), (lock) => lock.release());
+  const home = await lockEdgeDirectory(stack, directory);
   const { budgetBytes, upstream: addresses, ...settings } = await settle(home, options);
   const token = parseToken(settings.token);
   const { metricsListen: listen, logLevel, logFields, logTo = process.stderr } = options;
@@ -93,7 +85,14 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   stack.defer(() => monitoring.close());
   const { log, audit, metrics, readiness, runner } = monitoring;
   const shares = divideMemory(options.memoryBytes, defaultS3Limits);
-  const { context, failed } = await openContext(stack, directory, { shares, monitoring });
+  const { context, failed } = await openEdgeStorage(stack, {
+    ...shares,
+    directory,
+    limits: viewLimits,
+    verifiedForMs,
+    log,
+    metrics,
+  });
   memoryMetrics(metrics, context);
   const trimming = { on: 'every-node', withOldCatalog: 'run', pauseMs: trimPauseMs } as const;
   stack.use(runner.every('memory trimmer', trimming, async () => context.blockMemory.trim()));
@@ -164,50 +163,11 @@ async function settle(home: Disk, { token, budgetBytes, upstream }: EdgeServerOp
     throw new CopysetError('request.invalid', `The first start of an edge needs --token and --budget. ${advice}`);
   }
   parseToken(next.token ?? '');
-  if (level < lowestFormatLevel) await migrateEdge(home, openView);
+  if (level < lowestFormatLevel) await migrateEdgeDirectory(home, viewLimits);
   // A full disk must not prevent a restart.
   if (JSON.stringify(next) !== JSON.stringify(stored))
     await replaceFile(home, settingsPath, utf8(JSON.stringify(next)));
   return next as Settings;
-}
-
-function openView(path: string) {
-  return openVerified({ path, random: systemRandom, limits: viewLimits });
-}
-
-/** Opens the edge's catalog. A damaged one is replaced, because a scan fills it again. */
-async function openContext(
-  stack: AsyncDisposableStack,
-  directory: string,
-  { shares, monitoring }: { readonly shares: MemoryShares; readonly monitoring: Monitoring },
-) {
-  const open = () => openView(databasePath(directory));
-  const kv = await open().catch(async (error: unknown) => {
-    if (!isCopysetError(error, 'catalog.damaged')) throw error;
-    monitoring.log.warn('The list of objects is damaged. The edge will scan its buckets again.', { error });
-    await removeDatabase(directory);
-    return open();
-  });
-  stack.defer(async () => {
-    await kv.close();
-    if (kv.hasFailed) await removeDatabase(directory);
-  });
-  const { context } = assembleStorage({
-    kv,
-    clock: steadyClock(systemClock),
-    stamps: new Stamps(systemClock),
-    random: systemRandom,
-    cache: new MemoryCache({ capacityBytes: shares.tierBytes, metrics: monitoring.metrics }),
-    memoryBytes: shares.bodyBytes,
-    blockMemory: new BlockMemory({ budgetBytes: shares.bodyBytes }),
-    countLent: lentCounter(monitoring.metrics),
-    // An edge has no volumes and writes no objects, so the remaining options have no effect.
-    verifiedForMs,
-    onBadCopy: () => undefined,
-    onFailure: () => undefined,
-    bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes: MiB, md5Etags: true },
-  });
-  return { context, failed: kv.failed };
 }
 
 function s3SettingsOf(options: EdgeServerOptions, edge: S3Settings['edge'], view: ServedView) {

@@ -44,7 +44,7 @@ export async function runServer(
   await using stack = new AsyncDisposableStack();
   const outer = await startManaged(stack, options);
   const lasting = new LastingParts(options);
-  if (options.catalog !== undefined) lasting.keepVolumes(stack, stopping);
+  if (options.catalog !== undefined) lasting.store.keepVolumes(stack, stopping);
   const start = async (wanted: ServerOptions): Promise<RunningServer | undefined> => {
     try {
       return await unlessStopped(startServer({ ...wanted, ...outer, lasting }, { signal: stopping }), stopping);

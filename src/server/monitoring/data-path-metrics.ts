@@ -21,23 +21,6 @@ export function memoryMetrics(metrics: Metrics, { memory, blockMemory }: ObjectC
   metrics.observed('copyset_block_memory_forgotten_bytes', help, () => [{ value: blockMemory.forgottenBytes }]);
 }
 
-export function fillCounter(metrics: Metrics): ObjectContext['countFilled'] {
-  const counter = metrics.counter(
-    'copyset_filled_bytes_total',
-    'Bytes of bodies that were put into blocks, by the kind of thread that did so: `main` or `data`.',
-  );
-  const series = { main: counter.with({ thread: 'main' }), data: counter.with({ thread: 'data' }) };
-  return (thread, bytes) => series[thread].add(bytes);
-}
-
-export function lentCounter(metrics: Metrics): ObjectContext['countLent'] {
-  const counter = metrics.counter(
-    'copyset_download_bytes_total',
-    'Stored bytes that were read for downloads and copies, by the kind of thread that did so and by their source.',
-  );
-  return (thread, source, bytes) => counter.add(bytes, { thread, source });
-}
-
 export function threadFailureCounter(metrics: Metrics): () => void {
   const counter = metrics.counter('copyset_data_thread_failures_total', 'Data threads that ended unexpectedly.');
   // An alert notices the first failure only if the series existed before it.

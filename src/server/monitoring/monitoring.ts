@@ -1,5 +1,4 @@
 /** The log, the metrics and the health checks of the process. They start before the store and stop after it. */
-
 import type { Writable } from 'node:stream';
 import { noteRequest, type S3Audit } from '../../api/s3/http/request-audit.ts';
 import type { RequestRecord } from '../../api/s3/http/request-record.ts';
@@ -15,9 +14,7 @@ import { jobIssues } from '../../contracts/admin/failing-jobs.ts';
 import { type SystemDiskStatus, systemDiskIssues } from '../../contracts/admin/system-disk.ts';
 import { unreadLogIssues } from '../../contracts/admin/unread-log.ts';
 import type { ServiceParts } from '../../store/admin/service-parts.ts';
-import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import { appendToAuditFile, freeBytesOfAuditFile } from '../../store/startup/directory/audit-file.ts';
-import type { SystemDiskGauge } from '../../store/startup/directory/system-disk.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { issueMetric } from './issue-metric.ts';
 import { type LogOutput, outputTo } from './log-output.ts';
@@ -46,7 +43,7 @@ export type MonitoringOptions = {
   readonly isEdge?: boolean;
   /** Runs the jobs that outlive the restarts of the store, such as those for managed etcd. */
   readonly outerRunner?: JobRunner | undefined;
-  readonly systemDisk?: SystemDiskGauge;
+  readonly systemDisk?: ServiceParts['systemDisk'];
 };
 
 export type Monitoring = {
@@ -59,7 +56,7 @@ export type Monitoring = {
   readonly traffic: TrafficHistory;
   readonly teams: TeamMeter;
   readonly runner: JobRunner;
-  readonly systemDisk: SystemDiskGauge | undefined;
+  readonly systemDisk: ServiceParts['systemDisk'];
   readonly failingJobs: () => readonly FailingJob[];
   /** Counts and logs an S3 request. */
   record(request: RequestRecord): void;
@@ -201,7 +198,7 @@ export type VolumeWatch = {
   readonly storage: Storage;
   /** The name of this node. Undefined for a store on one machine. */
   readonly node: string | undefined;
-  readonly volumeMonitor: VolumeMonitor;
+  readonly volumeMonitor: ServiceParts['volumeMonitor'];
   readonly metrics: Metrics;
   readonly runner: JobRunner;
   readonly clock: Clock;
@@ -215,7 +212,10 @@ export function watchVolumes({ storage, node, volumeMonitor, metrics, runner, cl
 }
 
 /** Returns the current state of each volume. A volume that an operator retired or drained does not count as failed. */
-function sightings(volumes: ReturnType<typeof volumesOf>, volumeMonitor: VolumeMonitor): readonly Sighting[] {
+function sightings(
+  volumes: ReturnType<typeof volumesOf>,
+  volumeMonitor: ServiceParts['volumeMonitor'],
+): readonly Sighting[] {
   return volumes.flatMap(({ entry: { id, state } }): readonly Sighting[] => {
     const health = volumeMonitor.healthOf(id).state;
     if (state === 'lost' || health === 'lost' || health === 'retired') return [{ id, state: 'lost' }];

@@ -1,15 +1,15 @@
 /** Connects the account of a server to the files that hold its root key. */
 
-import type { ServerOptions } from '../../server/running-server.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { ServerAccount } from '../access/credentials.ts';
 import { accountIdOfStore } from '../catalog/records/store-entry.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
 import { replaceRootKey, saveNextRootKey } from '../startup/directory/root-key.ts';
 import type { OpenStore } from '../startup/prepare-store.ts';
+import type { StoreOptions } from './open-store.ts';
 
 type Dependencies = Pick<OpenStore, 'key' | 'store'>;
-type Settings = Pick<ServerOptions, 'directory' | 'catalog' | 'rootKey' | 'rootKeyDirectory'>;
+type Settings = Pick<StoreOptions, 'directory' | 'catalog' | 'rootKey' | 'rootKeyDirectory'>;
 
 export function openAccount({ key, store }: Dependencies, options: Settings): ServerAccount {
   const account = { key, accountId: accountIdOfStore(store) };

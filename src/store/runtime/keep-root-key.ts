@@ -7,13 +7,13 @@ import { diskNamesOfNew } from '../../base/os/mounts.ts';
 import { systemRandom } from '../../base/random.ts';
 import { issue, type Offer } from '../../contracts/admin/issues.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
-import type { ServerOptions } from '../../server/running-server.ts';
 import type { Feature, Host, Report } from '../admin/feature.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { hasWholeSecret, type KeyPlaces } from '../startup/directory/key-shares.ts';
 import { spreadRootKey } from '../startup/directory/root-key.ts';
 import { chooseHolders, keyPlacesOf } from '../startup/directory/root-key-holders.ts';
 import type { StoreDirectory } from '../startup/directory/store-directory.ts';
+import type { StoreOptions } from './open-store.ts';
 
 /** So many data directories keep the key safe enough, so that the volumes of a larger site need nothing. */
 const enoughNodes = 3;
@@ -27,7 +27,7 @@ type FoundDisks = { readonly onSystemDisk: readonly VolumeId[]; readonly late: r
 /** The job that renews the shares, and the report on a machine that has too few disks for them. */
 export class RootKeyKeeper implements Feature {
   readonly service = {};
-  readonly #host: Host<ServerOptions>;
+  readonly #host: Host<StoreOptions>;
   readonly #directory: StoreDirectory;
   readonly #rounds = new Semaphore('renewals of the shares of the root key', 1, Number.POSITIVE_INFINITY);
   /** Whether a volume had the whole key when it last answered, or may have received it since. */
@@ -35,7 +35,7 @@ export class RootKeyKeeper implements Feature {
   #last = { state: '', untilMs: 0 };
   #lookup: { state: string; untilMs: number; found: Promise<FoundDisks> } | undefined;
 
-  constructor(host: Host<ServerOptions>, directory: StoreDirectory) {
+  constructor(host: Host<StoreOptions>, directory: StoreDirectory) {
     this.#host = host;
     this.#directory = directory;
     const rules = { on: 'every-node', withOldCatalog: 'run', pauseMs } as const;

@@ -1,8 +1,10 @@
-/** Wrappers that measure the catalog and the volumes. */
+/** Measures the catalog, the volumes and the bytes that the threads move. */
+
 import type { Clock } from '../../base/clock.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import { type CounterSeries, fineLatencyBounds, type Metrics } from '../../base/observe/metrics/metrics.ts';
 import { type Kv, withCommit } from '../kv/kv.ts';
+import type { ObjectContext } from '../object/context.ts';
 import type { PageCache } from '../volume/page-cache.ts';
 import type { Volume } from '../volume/volume.ts';
 import { wrapVolume } from '../volume/wrap-volume.ts';
@@ -90,4 +92,21 @@ function meteredPageCache(cache: PageCache, fileRangeBytes: CounterSeries, readB
       return isRead;
     },
   };
+}
+
+export function fillCounter(metrics: Metrics): ObjectContext['countFilled'] {
+  const counter = metrics.counter(
+    'copyset_filled_bytes_total',
+    'Bytes of bodies that were put into blocks, by the kind of thread that did so: `main` or `data`.',
+  );
+  const series = { main: counter.with({ thread: 'main' }), data: counter.with({ thread: 'data' }) };
+  return (thread, bytes) => series[thread].add(bytes);
+}
+
+export function lentCounter(metrics: Metrics): ObjectContext['countLent'] {
+  const counter = metrics.counter(
+    'copyset_download_bytes_total',
+    'Stored bytes that were read for downloads and copies, by the kind of thread that did so and by their source.',
+  );
+  return (thread, source, bytes) => counter.add(bytes, { thread, source });
 }

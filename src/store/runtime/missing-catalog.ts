@@ -1,34 +1,33 @@
 /** Lets a node say on its admin socket why it has no catalog or does not serve yet, and what to do. */
-import { startLocalAdmin } from '../../api/admin/http/server.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, settlesWithin, systemClock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { JobProgress } from '../../base/jobs/job-progress.ts';
-import { silentLog } from '../../base/observe/log.ts';
 import { cmd, sh } from '../../base/shell.ts';
 import type { AdminService } from '../../contracts/admin/contract.ts';
 import { movedNodesAdvice, slowDiskHint } from '../../contracts/admin/managed-members.ts';
 import { type OperationName, operationNames, operations } from '../../contracts/admin/operations.ts';
 import { describeSystemDisk } from '../../contracts/admin/system-disk.ts';
-import type { Monitoring } from '../../server/monitoring/monitoring.ts';
 import type { ManagedNode } from '../managed-etcd/managed-node.ts';
 import { answerOf } from '../managed-etcd/members/dependencies.ts';
 import { describeMove } from '../managed-etcd/open-store.ts';
 
+/** How a store that does not serve yet answers its operator. */
+export type StartupReporter = {
+  /** Why the start is delayed, if it is. */
+  readonly readiness: { readonly startProblem: string | undefined; readonly isCatalogLocked: boolean };
+  /** Serves these operations on the admin socket of the data directory. */
+  readonly serveLocally: (service: AdminService) => Promise<{ close(): Promise<void> }>;
+};
+
 /** Refuses every operation with `not_serving` until `open` has ended. The data directory must be locked. */
 export async function explainWhileWaiting<T>(
   node: ManagedNode,
-  { readiness, audit }: Monitoring,
+  { readiness, serveLocally }: StartupReporter,
   open: () => Promise<T>,
 ): Promise<T> {
   const service = refusing(() => refusal(node, readiness));
-  // The log has the reason for the delay already.
-  const admin = await startLocalAdmin({
-    service: explainFullDisks(node, service),
-    directory: node.directory,
-    log: silentLog,
-    audit,
-  });
+  const admin = await serveLocally(explainFullDisks(node, service));
   try {
     return await open();
   } finally {
@@ -39,14 +38,11 @@ export async function explainWhileWaiting<T>(
 const quickOpeningMs = 1_000;
 
 /** Works like `explainWhileWaiting` while a node opens its volumes, so that `status` does not advise starting it. */
-export async function explainWhileOpening<T>(
-  { directory, monitoring }: { readonly directory: { readonly path: string }; readonly monitoring: Monitoring },
-  opening: Promise<T>,
-): Promise<T> {
+export async function explainWhileOpening<T>({ serveLocally }: StartupReporter, opening: Promise<T>): Promise<T> {
   if (await settlesWithin(opening, quickOpeningMs, { clock: systemClock })) return opening;
   const details = { hint: "wait for it. Large volumes can take minutes, and the node's log shows the progress" };
   const service = refusing(() => new CopysetError('not_serving', 'This node is opening its volumes', { details }));
-  const admin = await startLocalAdmin({ service, directory: directory.path, log: silentLog, audit: monitoring.audit });
+  const admin = await serveLocally(service);
   try {
     return await opening;
   } finally {
@@ -128,7 +124,10 @@ async function findFullDisks(node: ManagedNode, call: CallOptions | undefined) {
   return (await Promise.all(asking)).flat();
 }
 
-function refusal(node: ManagedNode, { startProblem: delay, isCatalogLocked }: Monitoring['readiness']): CopysetError {
+function refusal(
+  node: ManagedNode,
+  { startProblem: delay, isCatalogLocked }: StartupReporter['readiness'],
+): CopysetError {
   const { file, member, self } = node;
   const notServing = (message: string, hint: string) => new CopysetError('not_serving', message, { details: { hint } });
   if (file.halted !== undefined) return notServing(file.halted, 'a restart alone does not help');
