@@ -1,6 +1,7 @@
 /**
- * During a rolling upgrade, two releases share one store, and the operator may still go back. A release therefore
- * writes a format that its predecessor cannot read only if the store's *format level* allows it.
+ * Reads and raises the store's format level. During a rolling upgrade, two releases share one store, and the operator
+ * may still go back. A release therefore writes a format that its predecessor cannot read only if the store's *format
+ * level* allows it.
  *
  * 1. Every node reports the highest level that it supports in its heartbeat.
  * 2. The operator raises the level. That succeeds only if all nodes support it, including those that are down.

@@ -1,6 +1,6 @@
 /**
- * Bucket quotas, which limit the bytes of all versions and of unfinished uploads; charges.ts says how much each counts.
- * The data of versions with the same content id counts once (shared-content.ts).
+ * Sets and enforces the quotas of buckets, which limit the bytes of all versions and of unfinished uploads; charges.ts
+ * says how much each counts. The data of versions with the same content id counts once (shared-content.ts).
  *
  * The free space of a quota is divided among several counters, called shares (records/quota-share.ts). Every commit
  * that changes the usage also updates the shares that it uses, on the condition that they have not changed since they

@@ -1,6 +1,6 @@
 /**
- * Stamps order the versions of a key, even if the system time jumps. They come from a hybrid logical clock (Kulkarni
- * and others, "Logical Physical Clocks", 2014).
+ * Issues the stamps and the ids of versions. Stamps order the versions of a key, even if the system time jumps. They
+ * come from a hybrid logical clock (Kulkarni and others, "Logical Physical Clocks", 2014).
  *
  * No version id of a key is issued twice, so no tombstone covers a later write:
  * - The ids of different nodes differ in their origin, and the stamps of one process only grow.

@@ -1,8 +1,9 @@
 /**
- * Object versions. A version becomes visible in one commit. That commit fails if the bucket or the layout of its blocks
- * has changed since they were read, or if the version that was current then is no longer current. The bucket decides
- * which older versions are kept: none if it never had versioning, all if versioning is enabled, all but the `null`
- * version if it is suspended. plan-versions.ts applies the rules for locks, quotas, tombstones and events.
+ * Adds, changes and removes the versions of objects. A version becomes visible in one commit. That commit fails if the
+ * bucket or the layout of its blocks has changed since they were read, or if the version that was current then is no
+ * longer current. The bucket decides which older versions are kept: none if it never had versioning, all if versioning
+ * is enabled, all but the `null` version if it is suspended. plan-versions.ts applies the rules for locks, quotas,
+ * tombstones and events.
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';

@@ -1,4 +1,7 @@
-/** A job that reads the catalog for hours must not start over because of an election or a moment of overload. */
+/**
+ * Wraps a `Kv` so that it repeats the calls that its database has not answered. A job that reads the catalog for hours
+ * must not start over because of an election or a moment of overload.
+ */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';

@@ -1,4 +1,4 @@
-/** The admin operations on roles, which are stored as access keys (see catalog/records/access-key.ts). */
+/** The admin operations on roles, which are stored as access keys (see catalog/access-keys.ts). */
 
 import * as v from 'valibot';
 import type { CallOptions } from '../../../base/async/abort.ts';

@@ -1,4 +1,4 @@
-/** A volume: its location and its state. */
+/** The record of a volume, which says where the volume is and what state it is in. */
 import { hex } from '../../../base/bytes.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { DomainPath } from '../../layout/layout.ts';
