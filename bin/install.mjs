@@ -29,8 +29,8 @@ function runNpm(args) {
   return spawnSync(file, [...first, ...args], { cwd: root, stdio: ['ignore', 2, 2] });
 }
 
-/** Runs `npm ci` if packages are missing. The `node` package needs its install script. */
-export function installMissing() {
+/** Runs `npm ci` with the `flags` if packages are missing. The `node` package needs its install script. */
+export function installMissing(...flags) {
   if (isInstalled()) return;
   print('installing dependencies (npm ci) ...');
   const { status, error } = runNpm([
@@ -40,6 +40,7 @@ export function installMissing() {
     '--no-audit',
     '--no-fund',
     '--loglevel=error',
+    ...flags,
   ]);
   if (error !== undefined) fail(`npm could not be started: ${error.message}`);
   if (status !== 0) {

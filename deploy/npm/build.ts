@@ -3,7 +3,8 @@
  * declarations. The compiler starts at the entry points in tsconfig.json, which leaves out files that only tests
  * import.
  *
- * The package brings its dependencies along, in the versions that were tested. See docs/design/project.md.
+ * The package brings its dependencies along, in the versions that were tested. An installation from git runs the same
+ * build, through from-git.ts. See docs/design/project.md.
  */
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -32,7 +33,7 @@ const otherReferences = [
 ];
 
 /** The fields of package.json that the package takes over unchanged. */
-const keptFields = ['name', 'version', 'description', 'license', 'type', 'bin', 'engines', 'os'];
+const keptFields = ['name', 'version', 'description', 'license', 'type', 'bin', 'engines', 'os', 'bundleDependencies'];
 
 type Fields = Readonly<Record<string, string>>;
 type Manifest = Readonly<Record<string, unknown> & Record<'exports' | 'dependencies' | 'optionalDependencies', Fields>>;
@@ -82,9 +83,7 @@ async function copyDependencies(packages: LockedPackages, folder: string): Promi
   }
 }
 
-/** These and the optional dependencies are native code. They are not bundled, so npm selects them for the platform. */
-const nativePackages = ['@napi-rs/blake-hash', '@node-rs/crc32'];
-
+/** The dependencies that are not bundled are native code, which npm selects for the platform. */
 function packageManifest(source: Manifest, packages: LockedPackages): object {
   const pinned = (ranges: Fields) =>
     Object.fromEntries(Object.keys(ranges).map((name) => [name, packages[`node_modules/${name}`]?.version]));
@@ -93,7 +92,6 @@ function packageManifest(source: Manifest, packages: LockedPackages): object {
     ...Object.fromEntries(keptFields.map((name) => [name, source[name]])),
     exports: Object.fromEntries(exports),
     dependencies: pinned(source.dependencies),
-    bundleDependencies: Object.keys(source.dependencies).filter((name) => !nativePackages.includes(name)),
     optionalDependencies: pinned(source.optionalDependencies),
   };
 }

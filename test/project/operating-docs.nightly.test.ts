@@ -37,6 +37,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'project/deploy/debian-install.nightly.test.ts': [/^(apt install|install -d|systemctl) /],
   'project/deploy/debian-site.nightly.test.ts': [/^copyset node (init|join) /],
   'project/deploy/empty-system.nightly.test.ts': [/^(sha256sum|npm install --global|tar -xzf|python3 -m http.server) /],
+  'project/deploy/from-git.nightly.test.ts': [/^(npm|pip) install .*git\+URL/],
   'project/deploy/docker-image.nightly.test.ts': [/^docker /],
   'project/deploy/helm-chart.nightly.test.ts': [/^(helm|kubectl) /],
   'project/deploy/kubernetes/runbooks.nightly.test.ts': [/^(POD|CLAIM|LOST|SIZE|VERSION)=/],

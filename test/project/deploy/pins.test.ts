@@ -20,3 +20,10 @@ test.each(['node', 'etcd'] as const)('a package with another %s is refused', asy
   await writeFile(path, 'another program');
   expect(() => requirePinned(name, tree.path)).toThrow(`This is not the ${name} `);
 });
+
+test('every dependency is bundled or has an exact version, so an installation from git gets the tested one', () => {
+  const fetched = Object.entries({ ...manifest.dependencies, ...manifest.optionalDependencies }).filter(
+    ([name]) => !manifest.bundleDependencies.includes(name),
+  );
+  expect(fetched.filter(([, version]) => !/^[\d.]+$/.test(version))).toEqual([]);
+});
