@@ -31,7 +31,7 @@ const catalogVerify = defineCommand({
     const { compareCatalogs, offlineCatalog } = await loadOffline(directory);
     if (named !== undefined && existsSync(join(directory, 'catalog')))
       return followProgress(compareCatalogs(directory, named), context);
-    const { findSharedCatalog, verifyShared } = await import('../../../store/startup/catalog/verify-shared.ts');
+    const { findSharedCatalog, verifyShared } = await import('../../../store/offline/verify-shared.ts');
     const url = named ?? (await findSharedCatalog(directory, options.catalog));
     const progress = url === undefined ? offlineCatalog(directory).verifyCatalog({}) : verifyShared(directory, url);
     return followProgress(progress, context);

@@ -11,8 +11,8 @@ import {
   type ExitCode,
   exitCodes,
 } from '../../../clients/terminal/command.ts';
+import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import { serverOptions } from '../../../server/server-options.ts';
-import type { Diagnosis } from '../doctor/diagnosis.ts';
 import { serveDefaults } from './serve.ts';
 
 const optionNames = ['config', 'json', 'report', 'reportLog', 'adminUrl', ...serverOptionNames] as const;

@@ -1,6 +1,6 @@
 /** What `copyset catalog accept-loss` does with etcd: it deletes the damaged records of a sole member. */
 import { type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
-import { findRecordLoss } from '../../../store/startup/catalog/record-loss.ts';
+import { findRecordLoss } from '../../../store/offline/accept-loss.ts';
 
 type Request = { readonly url: string; readonly directory: string; readonly force: boolean; readonly yes: boolean };
 

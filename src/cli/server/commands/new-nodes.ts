@@ -54,7 +54,7 @@ const nodeInvite = defineCommand({
   options: ['dir', 'json'],
   run: async ({ options }, context) => {
     refuseRemote(context, 'node invite');
-    const { requestInvitation } = await import('../../../store/managed-etcd/admission/request-invitation.ts');
+    const { requestInvitation } = await import('../../../store/offline/node-setup.ts');
     const invited = await requestInvitation(resolve(options.dir), {});
     const advice = `On each new machine, run this within an hour:
 

@@ -18,7 +18,7 @@ export const catalogRecover = defineCommand({
     const { dir, catalog } = options;
     if (isAtEdge(dir, context))
       throw new CopysetError('request.invalid', `${dir} belongs to an edge. Run this command in its site`);
-    const { examineCatalog } = await import('../doctor/examine-catalog.ts');
+    const { examineCatalog } = await import('../../../store/offline/examine-catalog.ts');
     const isRemote = context.adminUrls.length > 0;
     const catalogFlags = origins.catalog === '--catalog' ? ['--catalog', printableUrl(catalog)] : [];
     const advise = async (path: string, flags: readonly string[]) => {

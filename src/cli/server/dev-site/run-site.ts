@@ -11,7 +11,7 @@ import { connectAdmin } from '../../../clients/admin/client.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import { countDevNodes } from '../../../contracts/admin/dev-site.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
-import { openDevSite } from '../../../store/startup/dev-site.ts';
+import { openDevSite } from '../../../store/startup/dev-directory.ts';
 import { refuseOtherFileOwner } from '../../../store/startup/directory/file-owner.ts';
 import { createSharedMasterKey } from '../../../store/startup/master-key-file.ts';
 import { stopSignal } from '../../common/catch-interrupts.ts';

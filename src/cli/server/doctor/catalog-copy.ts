@@ -1,9 +1,9 @@
 /** Reminds the operator that the copies of the catalog in storage engines are useless without the root key. */
 
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
+import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
-import type { Diagnosis } from './diagnosis.ts';
 
 export function checkCatalogCopies(options: ServerOptions, status: StoreStatus | undefined): readonly Diagnosis[] {
   const { volumes, rootKey, directory, catalogCopyPeriodMs } = options;

@@ -6,8 +6,8 @@ import { readCertificate } from '../../../api/s3/http/certificate-files.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { sh } from '../../../base/shell.ts';
 import { dayMs } from '../../../base/units.ts';
+import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
-import type { Diagnosis } from './diagnosis.ts';
 
 /** Warn this many days before expiry. Tools usually renew 30 days ahead, so by then the renewal is overdue. */
 const warnDays = 21;

@@ -11,14 +11,14 @@ import { testCertificate } from '../../../../test/support/test-certificate.ts';
 import { startLocalPostgres } from '../../../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
 import { mountOf, parseMounts } from '../../../base/os/mounts.ts';
+import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import { lowestFormatLevel } from '../../../contracts/storage/format-level.ts';
 import type { StoreId } from '../../../contracts/storage/ids.ts';
 import { storeCodec, storeKey } from '../../../store/catalog/records/store-entry.ts';
+import { checkCatalog } from '../../../store/offline/checks/catalog.ts';
+import { checkDisks } from '../../../store/offline/checks/disks.ts';
 import { openCatalogAt } from '../../../store/startup/catalog/catalog-url.ts';
-import { checkCatalog } from './catalog.ts';
 import { checkCertificate } from './certificate.ts';
-import type { Diagnosis } from './diagnosis.ts';
-import { checkDisks } from './disks.ts';
 
 let folder: string;
 

@@ -4,9 +4,9 @@ import { isCopysetError } from '../../../base/errors.ts';
 import { systemRandom as random } from '../../../base/random.ts';
 import { refusalOf } from '../../../clients/hub/failure.ts';
 import { HubClient } from '../../../clients/hub/hub-client.ts';
+import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import { readHubToken } from '../../../features/hub/settings.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
-import type { Diagnosis } from './diagnosis.ts';
 
 const fix = 'Check `hub-upstream`, `hub-token-file`, firewalls, and the variable HTTPS_PROXY of the server.';
 

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { managedCatalog } from '../../../base/config/value.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import { describeMemory, memoryRemedy, printGiB } from '../../../contracts/admin/describe-memory.ts';
+import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import {
   etcdMemoryPerFileByte,
   indexBytesPerBlock,
@@ -20,7 +21,6 @@ import { readStoreFile } from '../../../store/startup/directory/store-file.ts';
 import { findSiteFile } from '../../../store/startup/site/site-file.ts';
 import { parseSegmentFileName, segmentsPath } from '../../../store/volume/file/paths.ts';
 import { recordBytes } from '../../../store/volume/segment/format.ts';
-import type { Diagnosis } from './diagnosis.ts';
 
 type Options = Pick<ServerOptions, 'memoryBytes' | 'threads' | 'directory' | 'catalog'>;
 type Estimate = Omit<ServerMemory, 'budgetBytes'> & { readonly caveat?: string };

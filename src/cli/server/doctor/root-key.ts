@@ -1,9 +1,9 @@
 /** Checks that the root key is not a well-known one that other machines can use. */
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
+import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import { keyOfDirectory } from '../../../contracts/admin/root-key-file.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
 import { wellKnownKeyIssue } from '../../../server/well-known-key.ts';
-import type { Diagnosis } from './diagnosis.ts';
 
 export async function checkRootKey(options: ServerOptions, status: StoreStatus | undefined): Promise<Diagnosis[]> {
   const issues = status === undefined ? [await predictIssue(options)] : status.issues;

@@ -8,11 +8,11 @@ import { toCopysetError } from '../../../base/errors.ts';
 import { version } from '../../../base/version.ts';
 import { causesOf } from '../../../contracts/admin/causes.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
+import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import { openFilesLimit } from '../../../server/monitoring/request-metrics.ts';
 import type { ListenAddress, ServerOptions } from '../../../server/running-server.ts';
 import { urlOf } from '../../../server/url.ts';
 import { lockFile } from '../../../store/disk/os/lock.ts';
-import type { Diagnosis } from './diagnosis.ts';
 
 const timeoutMs = 5_000;
 const enoughFiles = 65_536;

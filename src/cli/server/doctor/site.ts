@@ -3,9 +3,9 @@
 import { managedCatalog } from '../../../base/config/value.ts';
 import { counted } from '../../../base/text/counted.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
+import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import type { NodeStatus } from '../../../contracts/admin/site-status.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
-import type { Diagnosis } from './diagnosis.ts';
 
 type Options = Pick<ServerOptions, 'catalog' | 'rootKey'>;
 

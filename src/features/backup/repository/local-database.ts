@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import type { DatabaseSync } from 'node:sqlite';
 import { present } from '../../../base/assert.ts';
 import { hex } from '../../../base/bytes.ts';
+import { openPrivateDatabase } from '../../../base/os/private-database.ts';
 import { systemRandom } from '../../../base/random.ts';
-import { openPrivateDatabase } from '../../../store/disk/os/private-database.ts';
 
 const cacheSuffixes = ['-wal', '-shm', ''];
 const cacheKiB = 16 * 1024;

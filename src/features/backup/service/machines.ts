@@ -3,8 +3,8 @@ import { hash } from 'node:crypto';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
+import { identifyHolder } from '../../../base/os/lock-holder.ts';
 import type { Host } from '../../../store/admin/feature.ts';
-import { identifyHolder } from '../../../store/startup/directory/holder.ts';
 
 const operation = 'backup.machine';
 const timeoutMs = 5_000;

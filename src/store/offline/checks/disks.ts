@@ -9,15 +9,15 @@ import { settlesWithin, systemClock } from '../../../base/clock.ts';
 import { type BlockDevice, disksBelow, type Mount, mountOf, readMounts } from '../../../base/os/mounts.ts';
 import { sh } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
+import { isNode } from '../../../cli/server/doctor/site.ts';
+import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import { describeSystemDisk } from '../../../contracts/admin/system-disk.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
-import { openOsDisk } from '../../../store/disk/os/os-disk.ts';
-import { readStoreFile } from '../../../store/startup/directory/store-file.ts';
-import { systemDiskGauge } from '../../../store/startup/directory/system-disk.ts';
-import { identify } from '../../../store/startup/volumes/volumes.ts';
-import type { Diagnosis } from './diagnosis.ts';
-import { isNode } from './site.ts';
+import { openOsDisk } from '../../disk/os/os-disk.ts';
+import { readStoreFile } from '../../startup/directory/store-file.ts';
+import { systemDiskGauge } from '../../startup/directory/system-disk.ts';
+import { identify } from '../../startup/volumes/volumes.ts';
 
 type Location = {
   /** The configured path. */

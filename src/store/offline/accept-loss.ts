@@ -1,9 +1,9 @@
 /** Says what is lost if the damaged records of a sole member of etcd are deleted. */
-import { hex } from '../../../base/bytes.ts';
-import { CopysetError } from '../../../base/errors.ts';
-import type { DamagedRecord, Loss } from '../../kv/etcd/damaged-records.ts';
-import { EtcdKv } from '../../kv/etcd/etcd-kv.ts';
-import { openDatabase } from './shared-catalog.ts';
+import { hex } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { DamagedRecord, Loss } from '../kv/etcd/damaged-records.ts';
+import { EtcdKv } from '../kv/etcd/etcd-kv.ts';
+import { openDatabase } from '../startup/catalog/shared-catalog.ts';
 
 /** What is lost with a record, by the first letter of its key. Other data may depend on the kinds that are not here. */
 const lossByKind: Readonly<Record<string, string>> = {

@@ -1,21 +1,21 @@
 /** Verifies a shared catalog directly, for a node that is stopped or that the damage keeps from starting. */
 import { existsSync } from 'node:fs';
-import type { CallOptions } from '../../../base/async/abort.ts';
-import { systemClock } from '../../../base/clock.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { JobProgress } from '../../../base/jobs/job-progress.ts';
-import { type JobControl, Jobs } from '../../../base/jobs/jobs.ts';
-import { silentLog } from '../../../base/observe/log.ts';
-import { systemRandom } from '../../../base/random.ts';
-import { countDevNodes, devNodeDirectory, devSiteOf } from '../../../contracts/admin/dev-site.ts';
-import { openOsDisk } from '../../disk/os/os-disk.ts';
-import type { Kv } from '../../kv/kv.ts';
-import { openSqliteKv } from '../../kv/sqlite/sqlite-kv.ts';
-import { devCatalogPath } from '../dev-site.ts';
-import { readOwnFile } from '../directory/open-directory.ts';
-import { socketScheme, withoutSecrets } from './catalog-url.ts';
-import { openDatabase } from './shared-catalog.ts';
-import { requireIntact, surveyCatalog } from './verify-catalog.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { systemClock } from '../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { JobProgress } from '../../base/jobs/job-progress.ts';
+import { type JobControl, Jobs } from '../../base/jobs/jobs.ts';
+import { silentLog } from '../../base/observe/log.ts';
+import { systemRandom } from '../../base/random.ts';
+import { countDevNodes, devNodeDirectory, devSiteOf } from '../../contracts/admin/dev-site.ts';
+import { openOsDisk } from '../disk/os/os-disk.ts';
+import type { Kv } from '../kv/kv.ts';
+import { openSqliteKv } from '../kv/sqlite/sqlite-kv.ts';
+import { socketScheme, withoutSecrets } from '../startup/catalog/catalog-url.ts';
+import { openDatabase } from '../startup/catalog/shared-catalog.ts';
+import { requireIntact, surveyCatalog } from '../startup/catalog/verify-catalog.ts';
+import { devCatalogPath } from '../startup/dev-directory.ts';
+import { readOwnFile } from '../startup/directory/open-directory.ts';
 
 /**
  * Returns the URL of the directory's catalog, or undefined if that is SQLite with journals. `configured` is preferred,

@@ -3,9 +3,9 @@
 import { systemClock } from '../../../base/clock.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import type { CacheTierStatus, StoreStatus } from '../../../contracts/admin/contract.ts';
+import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
-import { openCacheTiers } from '../../../store/startup/cache-tiers.ts';
-import type { Diagnosis } from './diagnosis.ts';
+import { openCacheTiers } from '../../startup/cache-tiers.ts';
 
 const fix = 'Check that the server runs, the address and the password in `cache`, and firewalls.';
 

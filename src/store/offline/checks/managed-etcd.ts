@@ -3,12 +3,12 @@ import { existsSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { cmd } from '../../../base/shell.ts';
-import { blockedPorts } from '../../../store/managed-etcd/admission/port-checks.ts';
-import { hasMemberData, removedFolders } from '../../../store/managed-etcd/etcd-process.ts';
-import { checkEtcdVersion, findEtcd } from '../../../store/managed-etcd/etcd-program.ts';
-import { readSiteFile, type SiteFile } from '../../../store/startup/site/site-file.ts';
-import { readSiteKey } from '../../../store/startup/site/site-key.ts';
-import type { Diagnosis } from './diagnosis.ts';
+import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
+import { blockedPorts } from '../../managed-etcd/admission/port-checks.ts';
+import { hasMemberData, removedFolders } from '../../managed-etcd/etcd-process.ts';
+import { checkEtcdVersion, findEtcd } from '../../managed-etcd/etcd-program.ts';
+import { readSiteFile, type SiteFile } from '../../startup/site/site-file.ts';
+import { readSiteKey } from '../../startup/site/site-key.ts';
 
 const check = 'catalog';
 const readableByOthers = 0o004;

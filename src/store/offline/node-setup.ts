@@ -1,14 +1,14 @@
 /**
  * The caller's side of `node invite`. It needs the site key, so only a user who can read a data directory can invite.
  */
-import type { CallOptions } from '../../../base/async/abort.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { readSiteFile } from '../../startup/site/site-file.ts';
-import { readSiteKey } from '../../startup/site/site-key.ts';
-import { refuseFormerNode } from '../former-node.ts';
-import { callNode, siteEntrance } from '../site-calls.ts';
-import { inviteCall } from './calls.ts';
-import type { Invited } from './invitation.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { inviteCall } from '../managed-etcd/admission/calls.ts';
+import type { Invited } from '../managed-etcd/admission/invitation.ts';
+import { refuseFormerNode } from '../managed-etcd/former-node.ts';
+import { callNode, siteEntrance } from '../managed-etcd/site-calls.ts';
+import { readSiteFile } from '../startup/site/site-file.ts';
+import { readSiteKey } from '../startup/site/site-key.ts';
 
 /** Rejects with `not_serving` unless the node of this data directory is running. */
 export async function requestInvitation(directory: string, call: CallOptions): Promise<Invited> {
