@@ -6,10 +6,10 @@ export const driverUsers: readonly string[] = [
   'store/startup',
   'store/managed-etcd',
   'store/runtime',
+  'store/offline',
   'features/edge',
   'features/backup',
   'server',
-  'cli/server/doctor',
 ];
 
 /** Only `driverUsers` and tests may import the code in these folders. */
@@ -55,6 +55,7 @@ export const ioFolders: readonly string[] = [
   'store/cluster',
   'store/managed-etcd',
   'store/runtime',
+  'store/offline',
   'features/sites/group/wire',
   'features/sites/blocks/differences/codec.ts',
   'features/events/webhook.ts',

@@ -334,6 +334,22 @@ export const modules: Readonly<Record<string, Module>> = {
       'A server uses it instead of connecting the other modules itself.',
     ],
   },
+  'store/offline': {
+    imports: [
+      'store/disk',
+      'store/kv',
+      'store/catalog',
+      'store/volume',
+      'store/access',
+      'store/startup',
+      'store/managed-etcd',
+      'store/runtime',
+    ],
+    purpose: [
+      'Examines, repairs and sets up a store from outside its process, usually while it is stopped.',
+      'Its operations return data, which the commands print.',
+    ],
+  },
   'api/openid': {
     imports: ['store/access'],
     purpose: [
@@ -454,6 +470,7 @@ export const modules: Readonly<Record<string, Module>> = {
   },
   server: {
     imports: [
+      'store/offline',
       'clients/balancer',
       'store/disk',
       'store/rpc',
@@ -536,20 +553,7 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'cli/server/doctor': {
-    imports: [
-      'store/managed-etcd',
-      'clients/hub',
-      'store/disk',
-      'store/kv',
-      'store/catalog',
-      'store/volume',
-      'store/startup',
-      'api/s3',
-      'store/admin',
-      'api/admin',
-      'features/hub',
-      'server',
-    ],
+    imports: ['store/offline', 'clients/hub', 'api/s3', 'store/admin', 'api/admin', 'features/hub', 'server'],
     purpose: [
       'The program behind `copyset doctor` and `copyset catalog recover`.',
       'It checks a machine and its configuration, says how to fix what is wrong, and writes bug reports.',
@@ -557,6 +561,7 @@ export const modules: Readonly<Record<string, Module>> = {
   },
   'cli/server': {
     imports: [
+      'store/offline',
       'clients/admin',
       'clients/terminal',
       'store/startup',

@@ -4,9 +4,8 @@ import { resolve } from 'node:path';
 import type { ServerValues } from '../base/config/server-values.ts';
 import { managedCatalog, printAddress } from '../base/config/value.ts';
 import { CopysetError } from '../base/errors.ts';
-import type { SiteTls } from '../store/managed-etcd/site-certificate.ts';
-import type { PeerSettings } from '../store/managed-etcd/start-node.ts';
-import { parseSiteKey } from '../store/startup/site/site-key.ts';
+import { parseSiteKey } from '../contracts/admin/site-key.ts';
+import type { PeerSettings, SiteTls } from '../store/managed-etcd/start-node.ts';
 import type { ServerOptions } from './running-server.ts';
 
 export function managedOptions(values: ServerValues): Pick<ServerOptions, 'catalog' | 'peerSettings' | 'siteTls'> {

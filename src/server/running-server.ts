@@ -14,8 +14,7 @@ import type { BackupSettings } from '../features/backup/service/parts.ts';
 import type { EventSettings } from '../features/events/start.ts';
 import type { HubSettings } from '../features/hub/settings.ts';
 import type { SiteSettings } from '../features/sites/start.ts';
-import type { SiteTls } from '../store/managed-etcd/site-certificate.ts';
-import type { PeerSettings } from '../store/managed-etcd/start-node.ts';
+import type { PeerSettings, SiteTls } from '../store/managed-etcd/start-node.ts';
 import type { StoreOptions } from '../store/runtime/open-store.ts';
 import type { LastingParts } from './lasting-parts.ts';
 

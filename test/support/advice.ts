@@ -5,9 +5,10 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect } from 'vitest';
-import type { Advice, CatalogFinding } from '../../src/cli/server/doctor/recovery-advice.ts';
+import type { Advice } from '../../src/cli/server/doctor/recovery-advice.ts';
 import type { IssueCode } from '../../src/contracts/admin/issue-codes.ts';
 import type { Issue } from '../../src/contracts/admin/issues.ts';
+import type { CatalogFinding } from '../../src/store/offline/examine-catalog.ts';
 import { runWithText } from './run-command.ts';
 import { wordsOf } from './shell-words.ts';
 

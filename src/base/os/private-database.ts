@@ -1,4 +1,6 @@
-/** SQLite creates its files with mode 0644, and its log and shared memory with the mode of the database. */
+/**
+ * Opens private databases. SQLite creates its files with mode 0644, and its log and shared memory like the database.
+ */
 import { chmodSync, existsSync } from 'node:fs';
 import { DatabaseSync, type DatabaseSyncOptions } from 'node:sqlite';
 

@@ -1,11 +1,11 @@
 /** Records the commands that change a store without its admin API. Their lines go to a file in the data directory. */
-import { existsSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+
+import { resolve } from 'node:path';
 import { systemClock } from '../../base/clock.ts';
 import { type AuditEntry, auditLine, failureOf } from '../../base/observe/audit.ts';
 import { withoutPasswords } from '../../base/text/without-passwords.ts';
 import { type Command, exitCodes } from '../../clients/terminal/command.ts';
-import { appendToAuditFile } from '../../store/startup/directory/audit-file.ts';
+import { appendToAuditFile, hasOwnStore } from '../../store/startup/directory/audit-file.ts';
 
 /** When each command gets its first line. One that creates a store must leave nothing behind if it is refused. */
 const recordedFrom: Partial<Record<Command['name'], 'start' | 'confirmation' | 'success'>> = {
@@ -57,16 +57,6 @@ export function withAudit(command: Command): Command {
     }
   };
   return { ...command, run };
-}
-
-/** The directory of a store in another format must stay as it is. */
-async function hasOwnStore(directory: string): Promise<boolean> {
-  if (!existsSync(join(directory, 'store.json'))) return false;
-  const { refuseOtherFormat } = await import('../../store/startup/directory/open-directory.ts');
-  return await refuseOtherFormat(directory).then(
-    () => true,
-    () => false,
-  );
 }
 
 function entryOf(command: Command, args: readonly string[]): Omit<AuditEntry, 'result'> {

@@ -11,9 +11,9 @@ import type { Terminal } from '../../clients/terminal/terminal.ts';
 import type { StatusAtEdge } from '../../contracts/admin/edge-service.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from '../../server/running-server.ts';
 import type { EdgeServerOptions } from '../../server/start-edge.ts';
-import { listenerNames, readAddresses } from '../../store/startup/dev-group.ts';
 import { refuseOtherFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { reportError } from '../common/report-error.ts';
+import { listenerNames, readAddresses } from './dev-site/addresses.ts';
 
 export type ServerRun = {
   readonly terminal: Terminal;

@@ -4,8 +4,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Host } from '../../store/admin/feature.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
-import { mayBeAtRisk } from '../../store/maintenance/data-at-risk.ts';
-import { findLostIn } from '../../store/maintenance/loss-search.ts';
+import { findLostAt } from '../../store/maintenance/loss-search.ts';
 
 /** Rejects with `block.unavailable` if a file of one of these checkpoints is known to be unreadable. */
 export type RequireReadable = (bucket: BucketRecord, paths: Iterable<string>, call: CallOptions) => Promise<void>;
@@ -16,14 +15,11 @@ export function readabilityCheck({ storage, cluster }: ReadableDependencies): Re
   return async (bucket, paths, call) => {
     // The reports say which blocks the other nodes cannot read.
     await cluster?.reports(call);
-    if (!(await mayBeAtRisk(storage, bucket, call))) return;
-    for (const prefix of paths)
-      for await (const { object } of findLostIn(storage, bucket, { ...call, prefix })) {
-        if (!prefix.endsWith('/') && object.key !== prefix) continue;
-        throw new CopysetError(
-          'block.unavailable',
-          `${object.key} cannot be read, so older checkpoints are kept. Bring back its volumes, or delete ${prefix}`,
-        );
-      }
+    const lost = await findLostAt(storage, bucket, paths, call);
+    if (lost === undefined) return;
+    throw new CopysetError(
+      'block.unavailable',
+      `${lost.key} cannot be read, so older checkpoints are kept. Bring back its volumes, or delete ${lost.path}`,
+    );
   };
 }

@@ -23,7 +23,7 @@ import { type Issue, issue } from '../../contracts/admin/issues.ts';
 import { noSitePins, type SitePins, sitePinsCodec } from '../../store/catalog/records/attachment.ts';
 import type { KeyRange } from '../../store/catalog/stored.ts';
 import type { Disk } from '../../store/disk/disk.ts';
-import { readWholeFile, replaceFile } from '../../store/disk/whole-file.ts';
+import { readWholeFile, replaceFile } from '../../store/disk/disk.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import type { Fetcher, Wanted } from './fetcher.ts';
 import { maxPinnedBlocks, noPlans, type Plan, type PlanOptions, type Plans, planPins } from './plan-pins.ts';

@@ -5,26 +5,17 @@
  */
 
 import { join } from 'node:path';
-import { utf8 } from '../../base/bytes.ts';
-import { pathsOf } from '../../base/config/initial-volumes.ts';
 import { type Defaults, resolveOptions } from '../../base/config/resolve.ts';
 import { serverOptionNames } from '../../base/config/server-values.ts';
-import { CopysetError } from '../../base/errors.ts';
 import type { SnapshotChoice } from '../../contracts/admin/backup-service.ts';
 import { type Location, readRepository } from '../../features/backup/service/repositories.ts';
 import { hasData } from '../../features/backup/service/restore-store.ts';
 import { chooseSnapshot } from '../../features/backup/service/snapshots.ts';
 import type { AccessKey } from '../../store/access/credentials.ts';
-import { storeCodec, storeKey } from '../../store/catalog/records/store-entry.ts';
-import { readRecord } from '../../store/catalog/stored.ts';
-import { openOsDisk } from '../../store/disk/os/os-disk.ts';
-import { replaceFile } from '../../store/disk/whole-file.ts';
-import { openCatalogAt, withoutSecrets } from '../../store/startup/catalog/catalog-url.ts';
-import { refuseOtherFileOwner } from '../../store/startup/directory/file-owner.ts';
-import { makeDirectory } from '../../store/startup/directory/make-directory.ts';
-import { readStoreFile } from '../../store/startup/directory/store-file.ts';
-import { identify } from '../../store/startup/volumes/volumes.ts';
-import type { RunningServer, ServerOptions } from '../running-server.ts';
+import { refuseOtherStores } from '../../store/offline/check-store.ts';
+import { makeDirectoryFor, refuseOtherFileOwner } from '../../store/startup/directory/file-owner.ts';
+import { replacePrivateFile } from '../../store/startup/secret-files.ts';
+import type { RunningServer } from '../running-server.ts';
 import { serverOptions } from '../server-options.ts';
 import { startServer } from '../start.ts';
 
@@ -40,7 +31,7 @@ export async function startForRestore(request: Location & SnapshotChoice, values
   const defaults = { ...values, ...forRestore };
   const options = await serverOptions(resolveOptions(serverOptionNames, {}, {}, { defaults }));
   await refuseOtherFileOwner(options.directory);
-  await refuseOtherStores(options, snapshot.storeId);
+  await refuseOtherStores(options, snapshot.storeId, hasData);
   const { account } = snapshot;
   if (options.rootKey !== undefined || options.catalog === undefined || account === undefined)
     return { server: await startServer(options), keyFlags: [] };
@@ -51,31 +42,7 @@ export async function startForRestore(request: Location & SnapshotChoice, values
 
 /** The nodes of a site read the root key only from their configuration, so its secret needs a file of its own. */
 async function saveForNodes(directory: string, { accessKeyId, secretAccessKey }: AccessKey): Promise<string[]> {
-  await makeDirectory(directory);
-  await replaceFile(openOsDisk(directory), 'root-secret-key', utf8(`${secretAccessKey}\n`));
+  await makeDirectoryFor(directory, undefined);
+  await replacePrivateFile(directory, 'root-secret-key', `${secretAccessKey}\n`);
   return [`--root-access-key-id=${accessKeyId}`, '--root-secret-key-file', join(directory, 'root-secret-key')];
-}
-
-/** A server would take over the volumes of another store, or join its site as a node. */
-async function refuseOtherStores({ directory, volumes, catalog }: ServerOptions, original: string): Promise<void> {
-  const refuse = (what: string, storeId: string, option: string) => {
-    const whom = storeId === original ? 'the store that the backup was taken of' : `store ${storeId}`;
-    return new CopysetError('precondition_failed', `${what} belongs to ${whom}. Choose a new one with ${option}`);
-  };
-  const own = (await readStoreFile(openOsDisk(directory)))?.storeId;
-  if (own === original) throw refuse(directory, own, '--dir');
-  for (const path of typeof volumes === 'number' ? [join(directory, 'volumes', 'v1')] : pathsOf(volumes)) {
-    const storeId = (await identify(path))?.storeId;
-    if (storeId !== undefined && storeId !== own) throw refuse(`The volume ${path}`, storeId, '--volumes');
-  }
-  if (catalog === undefined) return;
-  const kv = await openCatalogAt(catalog);
-  try {
-    const storeId = (await readRecord(kv, storeCodec, storeKey))?.record.id;
-    // An earlier attempt may have ended after it created the store in the catalog, but before it recorded that here.
-    if (storeId !== undefined && storeId !== own && (storeId === original || (await hasData(kv, {}))))
-      throw refuse(`The catalog at ${withoutSecrets(catalog)}`, storeId, '--catalog');
-  } finally {
-    await kv.close();
-  }
 }

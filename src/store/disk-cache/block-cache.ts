@@ -17,7 +17,7 @@ import { type BlockName, parseBlockName } from '../../contracts/storage/block-na
 import type { ByteRange } from '../../contracts/storage/byte-range.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { Disk, DiskFile } from '../disk/disk.ts';
-import { readWholeFile, replaceFile } from '../disk/whole-file.ts';
+import { readWholeFile, replaceFile } from '../disk/disk.ts';
 import type { FileRangeOptions } from '../replica/block-store.ts';
 import { describeCopy, placeMarker, VerifiedPlaces } from '../replica/cached-copies.ts';
 import type { FilePiece, PieceOptions } from '../replica/piece.ts';

@@ -24,7 +24,7 @@ import { summarizeHoldings } from '../replica/holdings.ts';
 import { seemsIntact, volumesAway } from '../replica/readability.ts';
 import type { Storage } from '../startup/storage.ts';
 import { type ContentCheck, checkContents } from './check-contents.ts';
-import { findRisk, isAtRisk, isOnlyGarbage, type Risk, type RiskOptions } from './data-at-risk.ts';
+import { findRisk, isAtRisk, isOnlyGarbage, mayBeAtRisk, type Risk, type RiskOptions } from './data-at-risk.ts';
 
 /** A lost object, and those of its blocks that have no intact copy. */
 type LostObjectBlocks = { readonly object: LostObject; readonly blocks: readonly string[] };
@@ -247,4 +247,18 @@ function covers({ risk: searched, lost }: Progress, risk: Risk): boolean {
     risk[cause].isSubsetOf(searched[cause]) && (lost.objects === 0 || risk[cause].size === searched[cause].size);
   const isSameArea = risk.isGeneral === searched.isGeneral && risk.partitions.isSubsetOf(searched.partitions);
   return isSameArea && isCovered('volumes') && isCovered('unreadable');
+}
+
+/** Returns the first lost object at one of the paths, each of which is a key, or a folder that ends with a slash. */
+export async function findLostAt(
+  storage: Storage,
+  bucket: BucketRecord,
+  paths: Iterable<string>,
+  call: CallOptions,
+): Promise<{ readonly key: string; readonly path: string } | undefined> {
+  if (!(await mayBeAtRisk(storage, bucket, call))) return undefined;
+  for (const path of paths)
+    for await (const { object } of findLostIn(storage, bucket, { ...call, prefix: path }))
+      if (path.endsWith('/') || object.key === path) return { key: object.key, path };
+  return undefined;
 }

@@ -21,16 +21,14 @@ import type { ManagedNode } from './managed-node.ts';
 const validMs = 90 * dayMs;
 const pauseMs = 5_000;
 
-/** `path` is the file for the certificate and its key. It is valid for `names`, and for the machine's own ones. */
-export type SiteTls = { readonly path: string; readonly names: readonly string[] };
-
+type Certified = { readonly path: string; readonly names: readonly string[] };
 type Signer = Pick<ManagedNode, 'stack' | 'siteKey' | 'runner'> & { readonly self: { readonly address: string } };
 
 /**
  * Writes the certificate, and `authority.pem` next to it. Renews it daily, when the machine's addresses change, and
  * when one of the files is damaged.
  */
-export async function keepSiteCertificate(node: Signer, tls: SiteTls, clock: Clock = systemClock): Promise<void> {
+export async function keepSiteCertificate(node: Signer, tls: Certified, clock: Clock = systemClock): Promise<void> {
   const folder = dirname(tls.path);
   let signed = { names: '', atMs: 0, files: {} };
   const round = async ({ signal }: CallOptions = {}) => {

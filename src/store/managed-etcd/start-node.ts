@@ -36,7 +36,6 @@ import { watchSpaceAlarm } from './members/space-alarm.ts';
 import { startFencing } from './recovery/fencing.ts';
 import type { CopyReader } from './recovery/participant.ts';
 import { answerRecoveries } from './recovery/participant.ts';
-import type { SiteTls } from './site-certificate.ts';
 import { keepSiteCertificate } from './site-certificate.ts';
 
 /** With these, a node founds or joins its site by itself. `peers` and `self` have the form `host:port`. */
@@ -47,6 +46,9 @@ export type PeerSettings = {
   /** The root key of a new site. Unlike `rootKey`, it does not override the one in the data directory. */
   readonly firstRootKey?: AccessKey | undefined;
 };
+
+/** `path` is the file for the certificate and its key. It is valid for `names`, and for the machine's own ones. */
+export type SiteTls = { readonly path: string; readonly names: readonly string[] };
 
 type EntryOptions = Omit<Search & InitOptions, keyof PeerSettings | 'configure' | 'onWaiting'>;
 

@@ -1,9 +1,39 @@
-/** Says what is lost if the damaged records of a sole member of etcd are deleted. */
+/** Says what is lost with too many journals or with damaged records of etcd, and continues without it on request. */
+
+import { isDeepStrictEqual } from 'node:util';
 import { hex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { DamagedRecord, Loss } from '../kv/etcd/damaged-records.ts';
 import { EtcdKv } from '../kv/etcd/etcd-kv.ts';
+import type { JournalLoss } from '../startup/catalog/accepted-loss.ts';
+import { acceptJournalLoss, findJournalLoss } from '../startup/catalog/accepted-loss.ts';
 import { openDatabase } from '../startup/catalog/shared-catalog.ts';
+import { becomeFileOwner } from '../startup/directory/file-owner.ts';
+
+export type JournalReview = {
+  /** Undefined if the store can start with its journals. */
+  readonly loss: JournalLoss | undefined;
+  /** Rejects with `precondition_failed` if the loss is another one by now. */
+  readonly refuseChange: () => Promise<void>;
+  /** Lets the store continue without the lost journals. `newDisk` is needed if no disk is left. */
+  readonly accept: (newDisk: string | undefined) => Promise<void>;
+};
+
+/** Root becomes the owner of the data directory first. */
+export async function reviewJournalLoss(directory: string): Promise<JournalReview> {
+  await becomeFileOwner(directory);
+  const loss = await findJournalLoss(directory);
+  return {
+    loss,
+    refuseChange: async () => {
+      if (!isDeepStrictEqual(await findJournalLoss(directory), loss))
+        throw new CopysetError('precondition_failed', 'the journals have changed meanwhile; run the command again');
+    },
+    accept: async (newDisk) => {
+      if (loss !== undefined) await acceptJournalLoss(directory, loss, newDisk);
+    },
+  };
+}
 
 /** What is lost with a record, by the first letter of its key. Other data may depend on the kinds that are not here. */
 const lossByKind: Readonly<Record<string, string>> = {

@@ -1,6 +1,6 @@
 /**
- * Collects the facts for `copyset catalog recover`. It asks the server first, and then looks where the catalog is
- * kept. It takes no lock, so it also works beside a server that is waiting for its catalog.
+ * Finds out in which state a catalog is, for `copyset catalog recover`. It asks the server first, and then looks where
+ * the catalog is kept. It takes no lock, so it also works beside a server that is waiting for its catalog.
  */
 
 import { existsSync, statSync } from 'node:fs';
@@ -8,15 +8,16 @@ import { join } from 'node:path';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { managedCatalog } from '../../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { type CatalogFinding, judgeStatus } from '../../cli/server/doctor/recovery-advice.ts';
 import type { VerifyScope } from '../../contracts/admin/catalog-service.ts';
 import type { AdminService, Finding, StoreStatus } from '../../contracts/admin/contract.ts';
 import { countDevNodes, devNodeDirectory, devSiteOf } from '../../contracts/admin/dev-site.ts';
+import { issueCodes } from '../../contracts/admin/issue-codes.ts';
 import { firstCheckedLevel } from '../../contracts/storage/format-level.ts';
 import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { uncheckedError } from '../kv/checksum.ts';
 import { verifyCatalogFile } from '../kv/sqlite/snapshots.ts';
 import { surveySite } from '../managed-etcd/recovery/recover-site.ts';
+import type { JournalLoss } from '../startup/catalog/accepted-loss.ts';
 import { findJournalLoss, hasAcceptance, readStore } from '../startup/catalog/accepted-loss.ts';
 import { socketScheme, withoutSecrets } from '../startup/catalog/catalog-url.ts';
 import { databasePath } from '../startup/catalog/database.ts';
@@ -27,6 +28,25 @@ import { unfinishedRestore } from '../startup/directory/open-directory.ts';
 import type { StoreDirectory } from '../startup/directory/store-directory.ts';
 import { findSiteFile } from '../startup/site/site-file.ts';
 import { findStoreId } from './checks/catalog.ts';
+
+/** The state of a catalog. `message` describes it in full sentences. */
+export type CatalogFinding = { readonly message: string } & (
+  | { readonly state: 'healthy' | 'degraded' | 'old' | 'volumes_withheld' | 'database_damaged' }
+  | { readonly state: 'node_excluded' | 'journal_damaged' | 'unsafe_to_stop' }
+  | { readonly state: 'stopped' | 'unknown' | 'needs_server' | 'loss_accepted' | 'other_store' | 'database_mismatch' }
+  | { readonly state: 'journals_lost'; readonly loss: JournalLoss }
+  | { readonly state: 'members_damaged'; readonly silent: readonly string[] }
+  | ({ readonly state: 'majority_lost' } & LostMajority)
+  /** `command` is the command line that the hint quotes, if any. */
+  | { readonly state: 'waiting'; readonly hint: string; readonly command: string | undefined }
+  | {
+      readonly state: 'no_store' | 'lost' | 'restore_unfinished' | 'database_unreachable' | 'database_empty';
+      /** A volume in a storage engine, which may have a copy of the catalog. */
+      readonly engine?: string | undefined;
+    }
+);
+
+export type LostMajority = { readonly silent: readonly string[]; readonly hasEveryCommit: boolean };
 
 const statusTimeoutMs = 30_000;
 
@@ -45,6 +65,24 @@ export async function examineCatalog(admin: AdminService, local: Local | undefin
     return examineWithoutStatus(local, new CopysetError('catalog.damaged', damage.message));
   if (answer.catalog.journals.length === 0) return judgeStatus(answer);
   return examineRunning(admin, answer, local?.directory);
+}
+
+/** Finds the problem of a running server that must be solved first. */
+export function judgeStatus({ issues }: Pick<StoreStatus, 'issues'>): CatalogFinding {
+  const problems = issues.filter(({ severity }) => severity === 'problem').map(({ code }) => code);
+  if (problems.includes('catalog.read_only'))
+    return { state: 'degraded', message: 'Too few journals work, so writes are rejected.' };
+  if (problems.includes('volume.withheld'))
+    return { state: 'volumes_withheld', message: 'This catalog is a copy. Some volumes were used with a later one.' };
+  if (problems.includes('volume.unlisted'))
+    return { state: 'degraded', message: 'The catalog lacks a volume that was added later. Bring that back first.' };
+  if (problems.includes('catalog.old'))
+    return { state: 'old', message: 'The catalog is older than the volumes. No blocks are deleted until you decide.' };
+  const others = [...new Set(problems.filter((code) => code.startsWith('catalog.')))];
+  if (others.length > 0)
+    return { state: 'degraded', message: others.map((code) => issueCodes[code]?.meaning ?? code).join(' ') };
+  const rest = problems.length === 0 ? '' : ' The store has other problems, which its status shows.';
+  return { state: 'healthy', message: `The catalog works and needs no recovery.${rest}` };
 }
 
 /** A server goes on with its open files after they were deleted or damaged, so its status is not enough. */

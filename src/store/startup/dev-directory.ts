@@ -1,23 +1,35 @@
 /**
- * Opens the directory of a development site for the parent process of `copyset dev --nodes`. The parent owns what the
- * nodes share: the root key, and by default a catalog in SQLite, which it serves on a Unix socket.
+ * Opens the directories in which `copyset dev` runs several nodes, sites or edges on one machine. The parent process of
+ * nodes owns what they share: the root key, and by default a catalog in SQLite, which it serves on a Unix socket.
  */
+
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { systemRandom } from '../../base/random.ts';
-import { countDevNodes, countDevSites, devNodeDirectory, devNodeNames } from '../../contracts/admin/dev-site.ts';
+import {
+  countDevNodes,
+  countDevSites,
+  devFleetFolder,
+  devNodeDirectory,
+  devNodeNames,
+  devSiteDirectory,
+  devSiteNames,
+} from '../../contracts/admin/dev-site.ts';
+import type { NewEdge } from '../../contracts/admin/edge-service.ts';
 import { socketAddress } from '../../contracts/admin/socket-address.ts';
 import type { AccessKey } from '../access/credentials.ts';
+import { readWholeFile, replaceFile } from '../disk/disk.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
 import { serveKv } from '../kv/socket/serve-kv.ts';
 import { openSqliteKv } from '../kv/sqlite/sqlite-kv.ts';
 import { socketScheme } from './catalog/catalog-url.ts';
 import { convertDevCatalog } from './catalog/earlier-format.ts';
 import { makeDirectory } from './directory/make-directory.ts';
-import { readOwnFile } from './directory/open-directory.ts';
+import { readOwnFile, refuseOtherFormat } from './directory/open-directory.ts';
 import { loadRootKey } from './directory/root-key.ts';
 
 export type DevSiteOptions = {
@@ -95,4 +107,42 @@ async function serveSqlite(stack: AsyncDisposableStack, directory: string): Prom
   const server = await serveKv(kv, address.path);
   stack.defer(() => server.close());
   return socketScheme + path;
+}
+
+/** Locks the group's directory until `stack` is disposed, and creates the directories of its sites. */
+export async function openDevGroup(stack: AsyncDisposableStack, directory: string, siteCount: number): Promise<void> {
+  refuseOtherThanGroup(directory, siteCount);
+  for (const name of devSiteNames) await refuseOtherFormat(devSiteDirectory(directory, name));
+  await makeDirectory(directory);
+  const lock = await openOsDisk(directory).lock('lock');
+  stack.defer(() => lock.release());
+  for (const name of devSiteNames.slice(0, siteCount)) await makeDirectory(devSiteDirectory(directory, name));
+}
+
+function refuseOtherThanGroup(directory: string, siteCount: number): void {
+  const existing = countDevSites(directory);
+  if (existing > siteCount) {
+    const advice = `Leave out --sites to start all ${existing}, or choose another --dir`;
+    throw new CopysetError('request.invalid', `${directory} has ${existing} sites. ${advice}`);
+  }
+  if (countDevNodes(directory) > 0 || ['store.json', 'volumes'].some((name) => existsSync(join(directory, name)))) {
+    throw new CopysetError(
+      'request.invalid',
+      `${directory} has a store already. To try several sites, choose another directory, such as --dir copyset-sites`,
+    );
+  }
+}
+
+const grantPath = `${devFleetFolder}/grant.json`;
+
+/** A site shows the token of an edge only once, so `copyset dev --edges` keeps it for later starts. */
+export async function saveDevGrant(siteDirectory: string, grant: NewEdge): Promise<void> {
+  await makeDirectory(join(siteDirectory, devFleetFolder));
+  await replaceFile(openOsDisk(siteDirectory), grantPath, utf8(JSON.stringify(grant)));
+}
+
+/** Returns undefined if none was saved. */
+export async function readDevGrant(siteDirectory: string): Promise<NewEdge | undefined> {
+  const bytes = await readWholeFile(openOsDisk(siteDirectory), grantPath);
+  return bytes && (JSON.parse(fromUtf8(bytes) ?? '') as NewEdge);
 }

@@ -2,8 +2,8 @@
 
 import { resolve } from 'node:path';
 import { utf8 } from '../../base/bytes.ts';
+import { readWholeFile, replaceFile } from '../disk/disk.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
-import { readWholeFile, replaceFile } from '../disk/whole-file.ts';
 import { makeDirectory } from './directory/make-directory.ts';
 
 /** Returns the absolute path of a secret in a directory that has one file for each secret. */

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { present } from '../../../src/base/assert.ts';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
-import { readDevGrant } from '../../../src/store/startup/dev-fleet.ts';
+import { readDevGrant } from '../../../src/store/startup/dev-directory.ts';
 import type { FleetReady } from '../dev-fleet.ts';
 import { startDev } from '../dev-process.ts';
 import { Tenant } from './tenant.ts';

@@ -8,8 +8,8 @@ import { type Clock, systemClock } from '../../../base/clock.ts';
 import { JobRunner } from '../../../base/jobs/runner.ts';
 import { createLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
+import { newSiteKey } from '../../../contracts/admin/site-key.ts';
 import { serverCertificate } from '../../../store/startup/site/authority.ts';
-import { newSiteKey } from '../../../store/startup/site/site-key.ts';
 import { readCertificate, watchCertificate } from './certificate-files.ts';
 import type { Certificate } from './http-server.ts';
 

@@ -1,20 +1,19 @@
-import { existsSync } from 'node:fs';
-import { join, resolve } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
+import { resolve } from 'node:path';
 import { catalogUrl, managedCatalog, readValue } from '../../../base/config/value.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { isCopysetError } from '../../../base/errors.ts';
 import { sh } from '../../../base/shell.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
 import { printCount } from '../../../clients/terminal/print.ts';
 import type { CatalogService } from '../../../contracts/admin/catalog-service.ts';
-import type { JournalLoss } from '../../../store/startup/catalog/accepted-loss.ts';
-import { becomeFileOwner } from '../../../store/startup/directory/file-owner.ts';
+import type { JournalReview } from '../../../store/offline/accept-loss.ts';
 import { refuseRemote } from '../../common/connect-admin.ts';
 import { followProgress } from '../../common/progress.ts';
 import { catalogAcceptOld, catalogTakeVolumes } from './old-catalog.ts';
 import { catalogRecover } from './recover-catalog.ts';
 import { catalogReplaceEtcd } from './replace-etcd.ts';
 import { catalogRestore } from './restore-catalog.ts';
+
+type JournalLoss = NonNullable<JournalReview['loss']>;
 
 const catalogVerify = defineCommand({
   name: 'catalog verify',
@@ -28,13 +27,8 @@ const catalogVerify = defineCommand({
     if (named !== undefined) refuseRemote(context, 'catalog verify --catalog');
     const server = named === undefined ? await findServer(options.dir, context) : undefined;
     if (server !== undefined) return followProgress(server.verifyCatalog({}), context);
-    const { compareCatalogs, offlineCatalog } = await loadOffline(directory);
-    if (named !== undefined && existsSync(join(directory, 'catalog')))
-      return followProgress(compareCatalogs(directory, named), context);
-    const { findSharedCatalog, verifyShared } = await import('../../../store/offline/verify-shared.ts');
-    const url = named ?? (await findSharedCatalog(directory, options.catalog));
-    const progress = url === undefined ? offlineCatalog(directory).verifyCatalog({}) : verifyShared(directory, url);
-    return followProgress(progress, context);
+    const { verifyStoppedCatalog } = await loadOffline();
+    return followProgress(await verifyStoppedCatalog(directory, { named, configured: options.catalog }), context);
   },
 });
 
@@ -46,8 +40,9 @@ const catalogRebuild = defineCommand({
   run: async ({ options }, context) => {
     refuseRemote(context, 'catalog rebuild');
     const server = await findServer(options.dir, context);
-    const catalog = server ?? (await loadOffline(options.dir)).offlineCatalog(resolve(options.dir));
-    return followProgress(catalog.rebuildCatalog({}), context);
+    if (server !== undefined) return followProgress(server.rebuildCatalog({}), context);
+    const { rebuildStoppedCatalog } = await loadOffline();
+    return followProgress(await rebuildStoppedCatalog(resolve(options.dir)), context);
   },
 });
 
@@ -60,22 +55,15 @@ const catalogMigrate = defineCommand({
   run: async ({ args: [target = ''], options }, context) => {
     refuseRemote(context, 'catalog migrate');
     const to = target === 'sqlite' ? undefined : readValue(catalogUrl, target, 'the target');
-    if (options.catalog === managedCatalog) return migrateManaged(resolve(options.dir), to, context);
-    const { migrateCatalog } = await loadOffline(options.dir);
-    const targets = { from: options.catalog, to };
-    return followProgress(migrateCatalog(resolve(options.dir), targets), context);
+    const { moveCatalog } = await loadOffline();
+    const code = await followProgress(await moveCatalog(resolve(options.dir), { from: options.catalog, to }), context);
+    if (options.catalog === managedCatalog && code === exitCodes.ok && !context.output.lines)
+      context.output.note(
+        'The site serves nothing now. On every node, set the option catalog to this URL, and restart it.',
+      );
+    return code;
   },
 });
-
-async function migrateManaged(directory: string, to: string | undefined, context: CommandContext) {
-  const { moveManagedCatalog } = await import('../../../store/managed-etcd/move-catalog.ts');
-  const code = await followProgress(moveManagedCatalog(directory, to), context);
-  if (code === exitCodes.ok && !context.output.lines)
-    context.output.note(
-      'The site serves nothing now. On every node, set the option catalog to this URL, and restart it.',
-    );
-  return code;
-}
 
 const catalogAcceptLoss = defineCommand({
   name: 'catalog accept-loss',
@@ -92,10 +80,8 @@ const catalogAcceptLoss = defineCommand({
       return dropDamagedRecords({ ...options, url: options.catalog, directory: resolve(options.dir) }, context);
     }
     const { output } = context;
-    const { acceptJournalLoss, findJournalLoss } = await import('../../../store/startup/catalog/accepted-loss.ts');
-    const directory = resolve(options.dir);
-    await becomeFileOwner(directory);
-    const loss = await findJournalLoss(directory);
+    const { reviewJournalLoss } = await import('../../../store/offline/accept-loss.ts');
+    const { loss, refuseChange, accept } = await reviewJournalLoss(resolve(options.dir));
     if (loss === undefined) {
       output.value({ accepted: false, loss: null }, () => 'The store can start with its journals. Nothing is lost.\n');
       return exitCodes.ok;
@@ -104,10 +90,9 @@ const catalogAcceptLoss = defineCommand({
     const preview = `${describeLoss(loss)}\nFirst try to bring back one of these disks.`;
     const isConfirmed = hasDisk && (await context.confirm(preview));
     // A disk may have come back while the question was open.
-    if (isConfirmed && !isDeepStrictEqual(await findJournalLoss(directory), loss))
-      throw new CopysetError('precondition_failed', 'the journals have changed meanwhile; run the command again');
+    if (isConfirmed) await refuseChange();
     const accepted = options.yes || isConfirmed;
-    if (accepted) await acceptJournalLoss(directory, loss, newDisk);
+    if (accepted) await accept(newDisk);
     const next = nextStep(loss, accepted, newDisk);
     output.value({ accepted, loss, next }, () => (isConfirmed ? `${next}\n` : `${describeLoss(loss)}\n${next}\n`));
     return accepted ? exitCodes.ok : exitCodes.notMet;
@@ -164,10 +149,8 @@ async function findServer(
   }
 }
 
-/** Prepares this process to work on a stopped store. */
-async function loadOffline(directory: string) {
-  await becomeFileOwner(directory);
-  return import('../../../store/startup/catalog/offline-catalog.ts');
+function loadOffline() {
+  return import('../../../store/offline/stopped-catalog.ts');
 }
 
 export const catalogCommands: readonly Command[] = [

@@ -4,12 +4,9 @@ import { resolve } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { keptOptionNames } from '../../../base/config/node-file.ts';
 import { refuseUnexpandedSiteKey } from '../../../base/config/unexpanded.ts';
-import { systemRandom } from '../../../base/random.ts';
 import { sh } from '../../../base/shell.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
-import { becomeFileOwner } from '../../../store/startup/directory/file-owner.ts';
-import { readSiteFile } from '../../../store/startup/site/site-file.ts';
-import { findNextSiteKey, newSiteKey, parseSiteKey, saveNextSiteKey } from '../../../store/startup/site/site-key.ts';
+import { parseSiteKey } from '../../../contracts/admin/site-key.ts';
 import { refuseRemote } from '../../common/connect-admin.ts';
 import { serveDefaults } from './serve.ts';
 
@@ -83,13 +80,10 @@ const nodeRekey = defineCommand({
     const directory = resolve(options.dir);
     const entered = given === undefined ? undefined : parseSiteKey(await secretFrom(given, context), 'This');
     if (entered !== undefined) refuseUnexpandedSiteKey(entered);
-    await becomeFileOwner(directory);
-    const { self, record } = await readSiteFile(directory);
-    const siteKey = entered ?? (await findNextSiteKey(directory)) ?? newSiteKey(systemRandom);
-    await saveNextSiteKey(directory, siteKey);
-    const otherNodes = record.nodes.flatMap(({ id, name }) => (id === self.id ? [] : name));
-    const saved = `Node ${self.name} uses the new site key from its next start.`;
-    context.output.value({ node: self.name, siteKey, otherNodes }, () =>
+    const { stageSiteKey } = await import('../../../store/offline/node-setup.ts');
+    const { node, siteKey, otherNodes } = await stageSiteKey(directory, entered);
+    const saved = `Node ${node} uses the new site key from its next start.`;
+    context.output.value({ node, siteKey, otherNodes }, () =>
       entered === undefined
         ? `${saved}\n\n${rekeySteps(siteKey, otherNodes)}`
         : `${saved} When all nodes have it, stop all of them, and start them again.\n`,
@@ -106,9 +100,8 @@ const nodeReconnect = defineCommand({
   run: async ({ args: [given = ''], options }, context) => {
     refuseRemote(context, 'node reconnect');
     const directory = resolve(options.dir);
-    const { saveNewAddresses } = await import('../../../store/managed-etcd/moving/new-addresses.ts');
-    await becomeFileOwner(directory);
-    const addresses = await saveNewAddresses(directory, given.split(','));
+    const { reconnectNode } = await import('../../../store/offline/node-setup.ts');
+    const addresses = await reconnectNode(directory, given.split(','));
     const next =
       'If this data directory was copied, the old machine must be gone for good before you restart this node. ' +
       'If both run, acknowledged writes can be lost.\n' +

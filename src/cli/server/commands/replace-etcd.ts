@@ -4,9 +4,10 @@ import { deadline, systemClock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
 import type { AdminService } from '../../../contracts/admin/contract.ts';
-import type { Source } from '../../../store/managed-etcd/recovery/plan.ts';
-import type { SurveyedSite } from '../../../store/managed-etcd/recovery/recover-site.ts';
+import type { recoverSite, SurveyedSite } from '../../../store/managed-etcd/recovery/recover-site.ts';
 import { refuseRemote, storeFlags } from '../../common/connect-admin.ts';
+
+type Source = Awaited<ReturnType<typeof recoverSite>>['source'];
 
 const startTimeoutMs = 60_000;
 const pollMs = 200;
@@ -23,9 +24,9 @@ export const catalogReplaceEtcd = defineCommand({
     const { output } = context;
     const { lost = [], force } = options;
     const command = (...words: string[]) => ['copyset', ...words, ...storeFlags({ options, origins })].join(' ');
-    const { recoverSite, surveySite } = await import('../../../store/managed-etcd/recovery/recover-site.ts');
+    const recovery = await import('../../../store/managed-etcd/recovery/recover-site.ts');
     const onStep = (text: string) => output.progress(text);
-    const survey = () => surveySite(resolve(options.dir), { force, onStep }).finally(() => onStep(''));
+    const survey = () => recovery.surveySite(resolve(options.dir), { force, onStep }).finally(() => onStep(''));
     let site = await survey();
     if (!options.yes) {
       const found = findingsOf(site);
@@ -40,7 +41,7 @@ export const catalogReplaceEtcd = defineCommand({
       // A node may have come back while the question was open.
       site = await survey();
     }
-    const { cluster, source } = await recoverSite(site, { lost, force, onStep });
+    const { cluster, source } = await recovery.recoverSite(site, { lost, force, onStep });
     output.progress('Waiting for this node to serve');
     const isServing = await untilServing(context.connect(options.dir));
     output.progress('');

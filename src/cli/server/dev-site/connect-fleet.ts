@@ -6,7 +6,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import { connectAdmin } from '../../../clients/admin/client.ts';
 import type { NewEdge } from '../../../contracts/admin/edge-service.ts';
-import { readDevGrant, saveDevGrant } from '../../../store/startup/dev-fleet.ts';
+import { readDevGrant, saveDevGrant } from '../../../store/startup/dev-directory.ts';
 import { exampleBucket } from './connect-sites.ts';
 
 const edgeName = 'gpu';

@@ -2,16 +2,13 @@
  * `copyset doctor` checks the environment that the store depends on. It works whether the server is running or stopped.
  * It changes nothing, except that it writes and deletes a small file on each disk.
  */
-import { managedCatalog } from '../../../base/config/value.ts';
+
 import { toCopysetError } from '../../../base/errors.ts';
 import { libc } from '../../../base/os/libc.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
-import { checkCache } from '../../../store/offline/checks/cache.ts';
-import { checkArbiter, checkCatalog } from '../../../store/offline/checks/catalog.ts';
-import { checkDisks } from '../../../store/offline/checks/disks.ts';
-import { checkManagedEtcd } from '../../../store/offline/checks/managed-etcd.ts';
+import { checksOfStore } from '../../../store/offline/check-store.ts';
 import { checkCatalogCopies } from './catalog-copy.ts';
 import { checkCertificate } from './certificate.ts';
 import { checkHubUpstream } from './hub-upstream.ts';
@@ -28,7 +25,7 @@ export async function* diagnose(
   status: StoreStatus | undefined,
   perform = ({ run }: Check) => run(),
 ): AsyncGenerator<Diagnosis> {
-  const isManaged = options.catalog === managedCatalog;
+  const store = checksOfStore(options, status);
   // A stopped node signs a new certificate when it starts.
   const toCheck = (tls: ServerOptions['tls']) =>
     status === undefined && tls?.cert === options.siteTls?.path ? undefined : tls;
@@ -36,13 +33,13 @@ export async function* diagnose(
     { name: 'clock', run: async () => checkClock() },
     { name: 'memory', run: () => checkMemory(options, status) },
     { name: 'modules', run: async () => checkModules() },
-    { name: 'disks', run: () => checkDisks(options) },
+    { name: 'disks', run: store.disks },
     { name: 'certificate', run: () => checkCertificate({ tls: toCheck(options.tls) }) },
     { name: 'certificate', run: () => checkCertificate({ tls: toCheck(options.adminTls) }) },
-    { name: 'catalog', run: () => (isManaged ? checkManagedEtcd(options.directory) : checkCatalog(options, status)) },
+    { name: 'catalog', run: store.catalog },
     { name: 'catalog', run: async () => checkCatalogCopies(options, status) },
-    { name: 'arbiter', run: () => checkArbiter(options) },
-    { name: 'cache', run: () => checkCache(options, status) },
+    { name: 'arbiter', run: store.arbiter },
+    { name: 'cache', run: store.cache },
     { name: 'mirror', run: () => checkHubUpstream(options) },
     { name: 'server', run: () => checkServer(options, status) },
     { name: 'key', run: () => checkRootKey(options, status) },

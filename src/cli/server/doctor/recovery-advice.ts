@@ -1,28 +1,9 @@
 /** The decisions of `copyset catalog recover`. This file has no I/O; examine-catalog.ts collects the facts. */
 
 import { sh, withFlags } from '../../../base/shell.ts';
-import type { StoreStatus } from '../../../contracts/admin/contract.ts';
-import { issueCodes } from '../../../contracts/admin/issue-codes.ts';
 import { movedNodesAdvice } from '../../../contracts/admin/managed-members.ts';
+import type { CatalogFinding, LostMajority } from '../../../store/offline/examine-catalog.ts';
 import type { JournalLoss } from '../../../store/startup/catalog/accepted-loss.ts';
-
-/** The state of a catalog. `message` describes it in full sentences. */
-export type CatalogFinding = { readonly message: string } & (
-  | { readonly state: 'healthy' | 'degraded' | 'old' | 'volumes_withheld' | 'database_damaged' }
-  | { readonly state: 'node_excluded' | 'journal_damaged' | 'unsafe_to_stop' | keyof typeof manualSteps }
-  | { readonly state: 'journals_lost'; readonly loss: JournalLoss }
-  | { readonly state: 'members_damaged'; readonly silent: readonly string[] }
-  | ({ readonly state: 'majority_lost' } & LostMajority)
-  /** `command` is the command line that the hint quotes, if any. */
-  | { readonly state: 'waiting'; readonly hint: string; readonly command: string | undefined }
-  | {
-      readonly state: 'no_store' | 'lost' | 'restore_unfinished' | 'database_unreachable' | 'database_empty';
-      /** A volume in a storage engine, which may have a copy of the catalog. */
-      readonly engine?: string | undefined;
-    }
-);
-
-type LostMajority = { readonly silent: readonly string[]; readonly hasEveryCommit: boolean };
 
 export type Step = { readonly text: string; readonly loses?: string; readonly command?: string };
 /** The steps are alternatives, and those that lose nothing come first. */
@@ -30,24 +11,6 @@ export type Advice = { readonly message: string; readonly steps: readonly Step[]
 
 /** The flags with which the operator has named the store and its database. Only some commands accept the latter. */
 type Naming = { readonly flags: readonly string[]; readonly catalogFlags: readonly string[] };
-
-/** Finds the problem of a running server that must be solved first. */
-export function judgeStatus({ issues }: Pick<StoreStatus, 'issues'>): CatalogFinding {
-  const problems = issues.filter(({ severity }) => severity === 'problem').map(({ code }) => code);
-  if (problems.includes('catalog.read_only'))
-    return { state: 'degraded', message: 'Too few journals work, so writes are rejected.' };
-  if (problems.includes('volume.withheld'))
-    return { state: 'volumes_withheld', message: 'This catalog is a copy. Some volumes were used with a later one.' };
-  if (problems.includes('volume.unlisted'))
-    return { state: 'degraded', message: 'The catalog lacks a volume that was added later. Bring that back first.' };
-  if (problems.includes('catalog.old'))
-    return { state: 'old', message: 'The catalog is older than the volumes. No blocks are deleted until you decide.' };
-  const others = [...new Set(problems.filter((code) => code.startsWith('catalog.')))];
-  if (others.length > 0)
-    return { state: 'degraded', message: others.map((code) => issueCodes[code]?.meaning ?? code).join(' ') };
-  const rest = problems.length === 0 ? '' : ' The store has other problems, which its status shows.';
-  return { state: 'healthy', message: `The catalog works and needs no recovery.${rest}` };
-}
 
 export function adviseRecovery(found: CatalogFinding, { flags, catalogFlags }: Naming): Advice {
   const named = (line: string) => withFlags(line, sh`${flags}`);

@@ -1,7 +1,6 @@
 /** Checks a running server. If no server is running, checks that its ports are free. */
-import { existsSync } from 'node:fs';
+
 import { createServer } from 'node:net';
-import { join } from 'node:path';
 import { listenOn } from '../../../api/s3/http/http-server.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
 import { toCopysetError } from '../../../base/errors.ts';
@@ -12,7 +11,7 @@ import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import { openFilesLimit } from '../../../server/monitoring/request-metrics.ts';
 import type { ListenAddress, ServerOptions } from '../../../server/running-server.ts';
 import { urlOf } from '../../../server/url.ts';
-import { lockFile } from '../../../store/disk/os/lock.ts';
+import { isLocked } from '../../../store/offline/check-store.ts';
 
 const timeoutMs = 5_000;
 const enoughFiles = 65_536;
@@ -58,22 +57,6 @@ function problemsOf(status: StoreStatus | undefined): Pick<Diagnosis, 'message' 
   return causesOf(status)
     .filter(({ severity }) => severity === 'problem')
     .map(({ code, message }) => ({ code, message }));
-}
-
-/**
- * Whether a server has locked the data directory. An answer on the metrics port does not prove this, because it may
- * come from the server of another store.
- */
-async function isLocked(directory: string): Promise<boolean> {
-  const path = join(directory, 'lock');
-  if (!existsSync(path)) return false;
-  try {
-    await lockFile(path).release();
-    return false;
-  } catch {
-    // The file is locked, or this user may not open it.
-    return true;
-  }
 }
 
 async function read(url: string): Promise<string | undefined> {

@@ -9,14 +9,9 @@ import type { ServerOptions } from '../../../server/running-server.ts';
 
 type Options = Pick<ServerOptions, 'catalog' | 'rootKey'>;
 
-/** Whether other servers can share the catalog. */
-export function isNode({ catalog }: Pick<ServerOptions, 'catalog'>): boolean {
-  return catalog !== undefined;
-}
-
 /** `status` is undefined if the server is stopped or starting. */
 export function checkSite(options: Options, status: Pick<StoreStatus, 'nodes' | 'survives'> | undefined): Diagnosis[] {
-  const needsRootKey = isNode(options) && options.catalog !== managedCatalog;
+  const needsRootKey = options.catalog !== undefined && options.catalog !== managedCatalog;
   if (status === undefined) return needsRootKey && options.rootKey === undefined ? [noRootKey] : [];
   const { nodes = [], survives } = status;
   if (nodes.length < 2 || survives === undefined) return [];

@@ -1,4 +1,5 @@
 /** Writes the configuration of a new node to `node.yaml` in its data directory. */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseDocument } from 'yaml';
@@ -12,10 +13,9 @@ import type { InheritedValues } from '../../../base/config/site-settings.ts';
 import { managedCatalog } from '../../../base/config/value.ts';
 import { variableOf } from '../../../base/config/variables.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { isLoopback } from '../../../base/net/loopback.ts';
 import { readTextFile } from '../../../base/text/text-file.ts';
 import type { Call } from '../../../clients/terminal/command.ts';
-import { boundAddresses, checkPortIsFree, freePort, type NodePlace } from '../../../store/managed-etcd/addresses.ts';
+import { placeMetrics } from '../../../store/offline/node-setup.ts';
 import { replacePrivateFile } from '../../../store/startup/secret-files.ts';
 
 type Given = Pick<Call<KeptOptionName>, 'options' | 'origins'>;
@@ -54,18 +54,14 @@ export async function checkConfiguration(given: Given, config: string | undefine
 export async function writeConfiguration(
   directory: string,
   given: Given,
-  place: NodePlace,
+  place: Parameters<typeof placeMetrics>[0],
   inherited: InheritedValues = {},
 ): Promise<void> {
   const { options, origins } = given;
   const values = chosen(given);
   if (origins.listen === 'default') values.set('listen', options.listen);
-  // Nodes that share a machine cannot all have the default port.
-  if (origins.metricsListen === 'default' && (isLoopback(place.bind.host) || !(await isFree(given)))) {
-    const host = isLoopback(place.bind.host) ? place.bind.host : options.metricsListen.host;
-    const taken = [options.listen, ...Object.values(boundAddresses(place))].map(({ port }) => port);
-    values.set('metricsListen', { host, port: await freePort(host, taken) });
-  }
+  const metricsListen = origins.metricsListen === 'default' ? await placeMetrics(place, options) : undefined;
+  if (metricsListen !== undefined) values.set('metricsListen', metricsListen);
   const path = join(directory, nodeConfigName);
   const document = parseDocument(verifyChecksumLine(existsSync(path) ? await readTextFile(path) : firstText, path));
   for (const [name, value] of values) document.set(keyOf(name), print(name, value));
@@ -73,11 +69,4 @@ export async function writeConfiguration(
   for (const [name, value] of Object.entries(inherited) as [OptionName, unknown][])
     document.set(keyOf(name), typeof value === 'number' ? print(name, value) : value);
   await replacePrivateFile(directory, nodeConfigName, withChecksumLine(document.toString({ lineWidth: 0 })));
-}
-
-function isFree({ options }: Given): Promise<boolean> {
-  return checkPortIsFree(options.metricsListen, 'metrics').then(
-    () => true,
-    () => false,
-  );
 }

@@ -11,13 +11,14 @@ import { serverOptionNames } from '../../../base/config/server-values.ts';
 import { comparedSettings, type InheritedValues, inheritedNames } from '../../../base/config/site-settings.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
-import type { Admission } from '../../../store/managed-etcd/admission/calls.ts';
 import { actAs, type FileOwner } from '../../../store/startup/directory/file-owner.ts';
 import { defaultMasterKeyFile } from '../../../store/startup/master-key-file.ts';
 import { serveDefaults } from '../commands/serve.ts';
 
 type Name = keyof InheritedValues;
 type Place = { readonly directory: string; readonly config: string | undefined; readonly owner: FileOwner | undefined };
+/** The site's settings, and the path of its master key if that is the default one. */
+type SiteOffer = { readonly settings: InheritedValues; readonly defaultMasterKey?: string | undefined };
 export type OwnSettings = Place & { readonly values: InheritedValues };
 export type Inheritance = {
   readonly values: InheritedValues;
@@ -58,7 +59,7 @@ export function firstSettings({ values }: OwnSettings): InheritedValues {
   return (values.tls ?? values.tlsCert) === undefined ? { tls: 'site' } : {};
 }
 
-export function inherit(own: OwnSettings, site: Pick<Admission, 'settings' | 'defaultMasterKey'>): Inheritance {
+export function inherit(own: OwnSettings, site: SiteOffer): Inheritance {
   const { settings, defaultMasterKey } = site;
   const defaults = resolveOptions(inheritedNames, {}, {}, { defaults: serveDefaults });
   const names = namesToTake(own, settings).filter((name) => !isDeepStrictEqual(settings[name], defaults[name]));

@@ -1,4 +1,5 @@
 /** The work of `node init` and `node join`. It is loaded on demand, because etcd's libraries delay every command. */
+
 import { join, resolve } from 'node:path';
 import { present } from '../../../base/assert.ts';
 import { pathsOf } from '../../../base/config/initial-volumes.ts';
@@ -6,24 +7,19 @@ import { type KeptOptionName, nodeConfigName } from '../../../base/config/node-f
 import type { InheritedValues } from '../../../base/config/site-settings.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { isLoopback } from '../../../base/net/loopback.ts';
+import { hostOf } from '../../../base/net/own-address.ts';
 import { sh } from '../../../base/shell.ts';
 import type { Call, CommandContext } from '../../../clients/terminal/command.ts';
 import { printCount } from '../../../clients/terminal/print.ts';
 import { rootKeyOf } from '../../../contracts/options/secret-files.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import { urlOf } from '../../../server/url.ts';
-import { parseAddress } from '../../../store/managed-etcd/addresses.ts';
-import {
-  inspectDirectory,
-  type NewNode,
-  refuseRunningServer,
-} from '../../../store/managed-etcd/admission/check-machine.ts';
+import type { InitOptions } from '../../../store/managed-etcd/admission/init-site.ts';
 import { initSite, type NewSite } from '../../../store/managed-etcd/admission/init-site.ts';
 import { parseInvitation } from '../../../store/managed-etcd/admission/invitation.ts';
 import { type JoinOptions, joinSite } from '../../../store/managed-etcd/admission/join-site.ts';
-import { lastingCopies } from '../../../store/startup/bucket-defaults.ts';
-import { readOfflineStore } from '../../../store/startup/catalog/offline-catalog.ts';
-import { actAs, fileOwnerBelowRoot, makeDirectoryFor } from '../../../store/startup/directory/file-owner.ts';
+import { wouldForgetCopies } from '../../../store/offline/node-setup.ts';
+import { fileOwnerBelowRoot, makeDirectoryFor } from '../../../store/startup/directory/file-owner.ts';
 import { checkConfiguration, chosen, isInNoFile, writeConfiguration } from './configure.ts';
 import {
   firstSettings,
@@ -38,7 +34,7 @@ import { type Service, serviceOf, startService } from './service.ts';
 type SharedName = KeptOptionName | 'dir' | 'config' | 'nodeName' | 'noStart';
 type InitName = SharedName | 'replicas' | 'rootAccessKeyId' | 'rootSecretKey' | 'rootSecretKeyFile';
 
-type Machine = Omit<NewNode, 'configure'> &
+type Machine = Omit<JoinOptions, 'access' | 'checkFiles' | 'force' | 'onWaiting' | 'configure'> &
   Call<SharedName>['options'] & { readonly service: Service | undefined; readonly own: OwnSettings };
 
 export async function runInit(call: Call<InitName>, { output }: CommandContext): Promise<void> {
@@ -46,7 +42,7 @@ export async function runInit(call: Call<InitName>, { output }: CommandContext):
   const machine = await machineOf(call);
   await refuseForgottenCopies(machine, call);
   const added = firstSettings(machine.own);
-  const configure: NewNode['configure'] = (place) => writeConfiguration(machine.directory, call, place, added);
+  const configure: InitOptions['configure'] = (place) => writeConfiguration(machine.directory, call, place, added);
   const store = { copies: options.replicas, rootKey: await rootKeyOf(options), configure };
   const onProgress = ({ done }: { readonly done: number }) =>
     output.progress(`Moving the catalog to etcd: ${printCount(done)} records read`);
@@ -67,12 +63,7 @@ export async function runInit(call: Call<InitName>, { output }: CommandContext):
 /** Only a new store records its number of copies, so an existing one needs it in a file that each start reads. */
 async function refuseForgottenCopies({ directory, owner }: Machine, call: Call<InitName>): Promise<void> {
   if (!isInNoFile('replicas', call.origins.replicas)) return;
-  const { store } = await inspectDirectory(directory);
-  if (store?.initialised !== true || store.catalog !== undefined) return;
-  await refuseRunningServer(directory);
-  using _ = actAs(owner);
-  const entry = await readOfflineStore(directory);
-  if (entry !== undefined && lastingCopies(entry) === call.options.replicas) return;
+  if (!(await wouldForgetCopies({ directory, owner }, call.options.replicas))) return;
   throw new CopysetError(
     'request.invalid',
     `${directory} has a store already, which keeps its number of copies. Leave out ${call.origins.replicas}. To ` +
@@ -94,7 +85,7 @@ export async function runJoin(
   };
   const { own } = machine;
   let result: Inheritance = { values: {}, keys: [], warnings: [] };
-  const configure: NewNode['configure'] = (place, admission) => {
+  const configure: JoinOptions['configure'] = (place, admission) => {
     result = inherit(own, present(admission, 'the admission'));
     return writeConfiguration(machine.directory, call, place, result.values);
   };
@@ -153,7 +144,7 @@ function describe(
   { name, address }: NewSite['self'],
   { tls, tlsCert }: InheritedValues,
 ) {
-  const host = ['0.0.0.0', '::'].includes(listen.host) ? parseAddress(address).host : listen.host;
+  const host = ['0.0.0.0', '::'].includes(listen.host) ? hostOf(address) : listen.host;
   const endpoint = urlOf({ host, port: listen.port }, tls === 'site' || tlsCert !== undefined ? 'https' : 'http');
   const authority = tls === 'site' && tlsCert === undefined ? join(directory, 'tls/authority.pem') : undefined;
   return { node: name, directory, address, endpoint, authority };
@@ -182,7 +173,7 @@ function next({ directory, config, service, owner }: Machine, isStarted: boolean
 
 function welcome(site: NewSite, { endpoint, authority }: ReturnType<typeof describe>, nextStep: string): string {
   const { self, rootKey, invitation, hadStore } = site;
-  const where = isLoopback(parseAddress(self.address).host)
+  const where = isLoopback(hostOf(self.address))
     ? 'This node listens on loopback, so only this machine can have more nodes.\n' +
       'For each, with its own --dir and --listen'
     : 'On each other machine';

@@ -13,7 +13,7 @@ import { ipRange } from '../../../base/net/ip-range.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { FleetAtMember, MemberState } from '../../../contracts/admin/edge-service.ts';
 import type { Disk } from '../../../store/disk/disk.ts';
-import { readWholeFile, replaceFile } from '../../../store/disk/whole-file.ts';
+import { readWholeFile, replaceFile } from '../../../store/disk/disk.ts';
 import type { BlockCache } from '../../../store/disk-cache/block-cache.ts';
 import type { BlockThreads } from '../../../store/rpc/blocks/block-threads.ts';
 import { connectRpc } from '../../../store/rpc/connect.ts';

@@ -4,7 +4,7 @@ import { systemClock } from '../../../base/clock.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import type { CacheTierStatus, StoreStatus } from '../../../contracts/admin/contract.ts';
 import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
-import type { ServerOptions } from '../../../server/running-server.ts';
+import type { StoreOptions } from '../../runtime/open-store.ts';
 import { openCacheTiers } from '../../startup/cache-tiers.ts';
 
 const fix = 'Check that the server runs, the address and the password in `cache`, and firewalls.';
@@ -13,7 +13,7 @@ type TierState = Pick<CacheTierStatus, 'tier' | 'offline' | 'readOnly'>;
 
 /** Checks the tiers in the option `cache`. If that option is not set, checks the tiers of the running server. */
 export async function checkCache(
-  { cache }: Pick<ServerOptions, 'cache'>,
+  { cache }: Pick<StoreOptions, 'cache'>,
   status: StoreStatus | undefined,
 ): Promise<readonly Diagnosis[]> {
   const tiers = cache.length > 0 ? await probeTiers(cache) : (status?.cacheTiers ?? []);

@@ -12,12 +12,12 @@ import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import { firstCheckedLevel, requireFormatLevel } from '../../../contracts/storage/format-level.ts';
 import type { StoreId } from '../../../contracts/storage/ids.ts';
-import type { ServerOptions } from '../../../server/running-server.ts';
 import { type StoreEntry, storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
 import { readRecord } from '../../catalog/stored.ts';
 import { uncheckedError, verifiedValue } from '../../kv/checksum.ts';
 import { currentInstance, namesIn } from '../../kv/postgres/schema.ts';
 import { serverName, serverUrls } from '../../kv/postgres/session.ts';
+import type { StoreOptions } from '../../runtime/open-store.ts';
 import { openCatalogAt, withoutSecrets } from '../../startup/catalog/catalog-url.ts';
 
 const timeoutMs = 5_000;
@@ -26,7 +26,7 @@ const maxClockDifferenceMs = 1_000;
 
 /** The problems in `status` are reported by another check. */
 export async function checkCatalog(
-  { catalog }: Pick<ServerOptions, 'catalog'>,
+  { catalog }: Pick<StoreOptions, 'catalog'>,
   status?: Pick<StoreStatus, 'problems'>,
 ): Promise<readonly Diagnosis[]> {
   if (catalog === undefined) return [];
@@ -49,7 +49,11 @@ async function checkFormat(url: string): Promise<Diagnosis | undefined> {
   }
 }
 
-export async function checkArbiter({ arbiter }: Pick<ServerOptions, 'arbiter'>): Promise<readonly Diagnosis[]> {
+export async function checkArbiter({
+  arbiter,
+}: {
+  readonly arbiter?: string | undefined;
+}): Promise<readonly Diagnosis[]> {
   if (arbiter === undefined) return [];
   if (!/^postgres(ql)?:/.test(arbiter)) return checkEtcd(arbiter, 'arbiter');
   const primary = await findPrimary(arbiter);

@@ -2,6 +2,7 @@
  * Checks the data directory and the directories of the volumes: whether they exist, are writable, are on different
  * disks and have free space, and whether a sync reaches the disk.
  */
+
 import { randomUUID } from 'node:crypto';
 import { open, readFile, rm, stat, statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -9,12 +10,11 @@ import { settlesWithin, systemClock } from '../../../base/clock.ts';
 import { type BlockDevice, disksBelow, type Mount, mountOf, readMounts } from '../../../base/os/mounts.ts';
 import { sh } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
-import { isNode } from '../../../cli/server/doctor/site.ts';
 import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import { describeSystemDisk } from '../../../contracts/admin/system-disk.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
-import type { ServerOptions } from '../../../server/running-server.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
+import type { StoreOptions } from '../../runtime/open-store.ts';
 import { readStoreFile } from '../../startup/directory/store-file.ts';
 import { systemDiskGauge } from '../../startup/directory/system-disk.ts';
 import { identify } from '../../startup/volumes/volumes.ts';
@@ -39,7 +39,7 @@ const syncsTimeoutMs = 20_000;
 const volatile = ['tmpfs', 'ramfs', 'overlay'];
 const unsafeOptions = ['nobarrier', 'barrier=0', 'data=writeback'];
 
-type Options = Pick<ServerOptions, 'directory' | 'volumes' | 'catalog'>;
+type Options = Pick<StoreOptions, 'directory' | 'volumes' | 'catalog'>;
 
 export async function checkDisks(options: Options): Promise<readonly Diagnosis[]> {
   const { directory, volumes } = options;
@@ -48,7 +48,7 @@ export async function checkDisks(options: Options): Promise<readonly Diagnosis[]
   // After a first start that failed, the next one creates the configured volumes.
   const store = file?.initialised === true ? file : undefined;
   const paths = (store?.volumes ?? initialVolumes(options)).map(({ path }) => path).filter((path) => !isUrl(path));
-  if (isNode(options) && paths.length === 0) return [await checkWithoutDisks(home)];
+  if (options.catalog !== undefined && paths.length === 0) return [await checkWithoutDisks(home)];
   const missing = store === undefined ? [] : await findMissing(paths);
   const locations = await Promise.all(paths.filter((path) => !missing.includes(path)).map(locate));
   const user = await serviceUser(home);

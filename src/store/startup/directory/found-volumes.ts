@@ -5,7 +5,7 @@
 
 import { parseCheckedJson, printCheckedJson } from '../../../contracts/storage/checked-json.ts';
 import type { Disk } from '../../disk/disk.ts';
-import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
+import { readWholeFile, replaceFile } from '../../disk/disk.ts';
 
 const fileName = 'found-volumes.json';
 

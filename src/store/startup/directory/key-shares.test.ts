@@ -2,8 +2,8 @@ import { expect, test } from 'vitest';
 import { asBuffer, hex, utf8 } from '../../../base/bytes.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { rootKeyFileName } from '../../../contracts/admin/root-key-file.ts';
+import { readWholeFile, replaceFile } from '../../disk/disk.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
-import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 import { findSecrets, type KeyPlace, sharesFileName, spreadSecret } from './key-shares.ts';
 import { chooseHolders } from './root-key-holders.ts';
 

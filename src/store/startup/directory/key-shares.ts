@@ -8,7 +8,7 @@ import type { Random } from '../../../base/random.ts';
 import { rootKeyFileName } from '../../../contracts/admin/root-key-file.ts';
 import { parseCheckedJson, printCheckedJson } from '../../../contracts/storage/checked-json.ts';
 import type { Disk } from '../../disk/disk.ts';
-import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
+import { readWholeFile, replaceFile } from '../../disk/disk.ts';
 
 export const sharesFileName = 'root-key-shares.json';
 

@@ -12,8 +12,8 @@ import { rootKeyFileName as fileName, parseRootKey, rootKeyIn } from '../../../c
 import { printCheckedJson } from '../../../contracts/storage/checked-json.ts';
 import type { AccessKey } from '../../access/credentials.ts';
 import type { Disk } from '../../disk/disk.ts';
+import { readWholeFile, replaceFile } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
-import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 import { findSecrets, type KeyPlace, type KeyPlaces, sharesFileName, spreadSecret } from './key-shares.ts';
 
 const nextFileName = 'next-root-key.json';

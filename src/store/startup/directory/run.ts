@@ -9,7 +9,7 @@ import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
 import { newId, type RunId } from '../../../contracts/storage/ids.ts';
 import type { Disk, DiskLock } from '../../disk/disk.ts';
-import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
+import { readWholeFile, replaceFile } from '../../disk/disk.ts';
 import { decodeLine, encodeLine, type Fields } from '../../volume/identity.ts';
 
 const lockName = 'lock';

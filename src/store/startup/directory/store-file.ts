@@ -11,7 +11,7 @@ import { lowestFormatLevel, requireReleasedLevel } from '../../../contracts/stor
 import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { absoluteLocation } from '../../../contracts/storage/volume-location.ts';
 import type { Disk } from '../../disk/disk.ts';
-import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
+import { readWholeFile, replaceFile } from '../../disk/disk.ts';
 
 /**
  * `path` is absolute. In the file, paths inside the data directory are relative to it, so that the directory can be

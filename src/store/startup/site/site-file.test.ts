@@ -3,8 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { seededRandom } from '../../../base/random.ts';
+import { newSiteKey } from '../../../contracts/admin/site-key.ts';
 import { readSiteFile, writeSiteFile } from './site-file.ts';
-import { newSiteKey, readSiteKey, writeSiteKey } from './site-key.ts';
+import { readSiteKey, writeSiteKey } from './site-key.ts';
 
 const self = { name: 'a', id: '01', directory: '/data', address: 'a:1', client: 'a:2', peer: 'a:3' };
 const file = { self, cluster: 'c1', voters: ['a:2'], record: { nodes: [], replacedClusters: [] } };

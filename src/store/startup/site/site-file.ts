@@ -6,8 +6,8 @@ import { CopysetError } from '../../../base/errors.ts';
 import { parseCheckedJson, printCheckedJson } from '../../../contracts/storage/checked-json.ts';
 import { lowestFormatLevel, requireReleasedLevel } from '../../../contracts/storage/format-level.ts';
 import type { SiteNode, SiteRecord } from '../../catalog/records/site.ts';
+import { readWholeFile, replaceFile } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
-import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 import { readStoreFile } from '../directory/store-file.ts';
 
 /** A member of etcd on this node. `folder` is relative to the data directory, and is never used for another member. */

@@ -3,41 +3,19 @@
  * secrets of the node port and the keys of invitations are derived from it. It is only in the data directories, and
  * never on a volume, in the catalog or in a backup.
  */
+
 import { fromUtf8, hex, utf8 } from '../../../base/bytes.ts';
-import { isDamagedKey, newCheckedKey } from '../../../base/encryption/checked-text.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { Random } from '../../../base/random.ts';
+import { isCompleteSiteKey, minSiteKeyLength } from '../../../contracts/admin/site-key.ts';
+import { readWholeFile, replaceFile } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
-import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 
 const fileName = 'site-key';
 const nextFileName = 'next-site-key';
-const minLength = 32;
 const howToRestore =
-  `Copy it from another node of the site. If there is none, write a new random word of ${minLength} or more ` +
+  `Copy it from another node of the site. If there is none, write a new random word of ${minSiteKeyLength} or more ` +
   'characters into it';
-
-export function newSiteKey(random: Random): string {
-  return newCheckedKey('site', random);
-}
-
-/**
- * Returns the key without surrounding white space. Other tools may generate it, so any word of 32 or more characters is
- * accepted. Throws `request.invalid` if it is shorter, or if it is one of Copyset's and its checksum is wrong.
- */
-export function parseSiteKey(text: string, source: string): string {
-  const key = text.trim();
-  if (isComplete(key)) return key;
-  throw new CopysetError(
-    'request.invalid',
-    `${source} is not a complete site key, which is one word of at least ${minLength} characters`,
-  );
-}
-
-function isComplete(key: string): boolean {
-  return !isDamagedKey('site', key) && key.length >= minLength && !/[\s\p{Cc}]/u.test(key);
-}
 
 /** Rejects with `not_found` if the data directory has no site key. */
 export async function readSiteKey(directory: string): Promise<string> {
@@ -74,7 +52,7 @@ async function findKey(directory: string, name: string): Promise<string | undefi
   const bytes = await readWholeFile(openOsDisk(directory), name);
   if (bytes === undefined) return undefined;
   const key = (fromUtf8(bytes) ?? '').trim();
-  if (isComplete(key)) return key;
+  if (isCompleteSiteKey(key)) return key;
   const advice = name === fileName ? howToRestore : 'Delete it, and repeat `copyset node rekey` on this node';
   throw new CopysetError('format.damaged', `${directory}/${name} is damaged. ${advice}`);
 }

@@ -1,6 +1,6 @@
 /** The mark file of a volume in a directory. Implements mark-file.ts. */
 import type { Disk } from '../../disk/disk.ts';
-import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
+import { readWholeFile, replaceFile } from '../../disk/disk.ts';
 import { type MarkFile, markFileName } from '../mark-file.ts';
 
 export function fileMark(disk: Disk, fileName = markFileName): MarkFile {

@@ -6,9 +6,9 @@ import { allocateAlignedShared } from '../../../base/memory/aligned-memory.ts';
 import { libc } from '../../../base/os/libc.ts';
 import { seededRandom } from '../../../base/random.ts';
 import type { DiskFile } from '../../disk/disk.ts';
+import { readWholeFile } from '../../disk/disk.ts';
 import { withDiskFaults } from '../../disk/faults/faulty-disk.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
-import { readWholeFile } from '../../disk/whole-file.ts';
 import { type GroupWriter, newGroupWriter } from './group-writer.ts';
 
 const limits = { spanBytes: 8192, maxSpansInFlight: 2 };

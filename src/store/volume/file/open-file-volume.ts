@@ -10,7 +10,7 @@ import { type BlockAddress, decodeAddress } from '../../../contracts/storage/blo
 import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
 import { type LimitedDisk, limitDisk } from '../../disk/calls.ts';
 import type { Disk, DiskLock, DiskSpace } from '../../disk/disk.ts';
-import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
+import { readWholeFile, replaceFile } from '../../disk/disk.ts';
 import {
   assertIdentity,
   decodeIdentity,

@@ -1,7 +1,7 @@
 /** Keeps the few facts about a volume that must survive the loss of a segment or a sidecar. */
 import { isCopysetError } from '../../../base/errors.ts';
 import type { Disk } from '../../disk/disk.ts';
-import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
+import { readWholeFile, replaceFile } from '../../disk/disk.ts';
 import { decodeLine, encodeLine } from '../identity.ts';
 import { type Frame, readRecord, recordBytes, sequenceAt } from '../segment/format.ts';
 import type { VolumeGuard } from './guard.ts';

@@ -1,6 +1,6 @@
 /** Lists the frames of a segment by reading its sidecar and scanning the part that the sidecar does not cover. */
 import type { Disk, DiskFile } from '../../disk/disk.ts';
-import { readWholeFile } from '../../disk/whole-file.ts';
+import { readWholeFile } from '../../disk/disk.ts';
 import type { VolumeIdentity } from '../identity.ts';
 import {
   checkSegmentHeader,
