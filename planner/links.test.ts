@@ -99,16 +99,16 @@ const fast = {
   'server-replication': '1GB/s',
   link: '400Gbit/s',
 };
-const roomy = { ...fast, 'memory-bytes': '1GiB', 'tcp-buffer': '32MiB' };
+const ample = { ...fast, 'memory-bytes': '1GiB', 'tcp-buffer': '32MiB' };
 
 test.each([
   ['memory', 1.879e9, fast],
   ['tcp-buffer', 3.758e9, { ...fast, 'memory-bytes': '4GiB' }],
-  ['servers', 7e9, roomy],
-  ['servers', 14e9, { ...roomy, servers: 20 }],
-  ['servers', 3.5e9, { ...roomy, sites: 3 }],
-  ['servers', 2.333e9, { ...roomy, network: '8Gbit/s' }],
-  ['round-trip', 4.698e9, { ...roomy, 'round-trip': '400ms' }],
+  ['servers', 7e9, ample],
+  ['servers', 14e9, { ...ample, servers: 20 }],
+  ['servers', 3.5e9, { ...ample, sites: 3 }],
+  ['servers', 2.333e9, { ...ample, network: '8Gbit/s' }],
+  ['round-trip', 4.698e9, { ...ample, 'round-trip': '400ms' }],
   ['memory', 0.9395e9, { ...fast, sites: 3, writers: 3 }],
   ['memory', 0.2684e9, { ...fast, servers: 1, data: '10TB' }],
   ['servers', 7e9, { ...fast, 'round-trip': '0ms' }],
@@ -127,7 +127,7 @@ test('sites that cannot fill their link are told all that they must change', () 
     expect.stringMatching(/^the memory .* needs 133 Gbit.s to deliver a checkpoint in time; raise memory-bytes/),
     expect.stringMatching(/^the speed of the servers limits replication to 62.2 Gbit.s, .*; add servers/),
   ]);
-  expect(planOf({ ...roomy, churn: '8GB/s' })).toMatchObject({
+  expect(planOf({ ...ample, churn: '8GB/s' })).toMatchObject({
     shortcomings: [expect.stringMatching(/^the speed of the servers .* on average; add servers/)],
     links: { times: undefined },
   });

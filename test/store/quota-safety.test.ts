@@ -26,7 +26,7 @@ class Race {
   site!: QuotaSite;
   readonly seen = { accepted: 0, refused: 0 };
   /** The true free space after each commit. It is negative while the quota is exceeded. */
-  readonly #rooms = [Number.POSITIVE_INFINITY];
+  readonly #availableHistory = [Number.POSITIVE_INFINITY];
   #usedBytes = 0;
   #names = 0;
 
@@ -37,25 +37,25 @@ class Race {
     for (const { id } of await collectRecords(catalog, uploadCodec, uploadsIn(bucketId)))
       bytes += recordBytes + (await uploadedBytes(catalog, id));
     const { key, record } = await this.site.bucket();
-    const room = (record.quotaBytes ?? Number.POSITIVE_INFINITY) - bytes;
+    const availableBytes = (record.quotaBytes ?? Number.POSITIVE_INFINITY) - bytes;
     const objects = versions.filter(({ isDeleteMarker }) => !isDeleteMarker).length;
     if (record.quotaBytes !== undefined) expect(await quotaUsage(catalog, record)).toEqual({ bytes, objects });
     if (put.some((each) => equalBytes(each.key, key))) expect(bytes).toBe(this.#usedBytes);
     const addsMarker = put.some(
       ({ key, value }) => key[0] === allVersions.from[0] && versionCodec.decode(value).isDeleteMarker,
     );
-    if (!receives && !addsMarker && bytes > this.#usedBytes) expect(room).toBeGreaterThanOrEqual(0);
+    if (!receives && !addsMarker && bytes > this.#usedBytes) expect(availableBytes).toBeGreaterThanOrEqual(0);
     this.#usedBytes = bytes;
-    this.#rooms.push(room);
+    this.#availableHistory.push(availableBytes);
   }
 
   /** The answer to a write of new bytes must have been right at some moment during the call. */
   async #judged(bytes: number, write: () => Promise<boolean>): Promise<boolean> {
-    const from = this.#rooms.length - 1;
+    const from = this.#availableHistory.length - 1;
     const isAccepted = await write();
-    const rooms = this.#rooms.slice(from);
-    if (isAccepted) expect(Math.max(...rooms)).toBeGreaterThanOrEqual(bytes);
-    else expect(Math.min(...rooms)).toBeLessThan(bytes);
+    const availableHistory = this.#availableHistory.slice(from);
+    if (isAccepted) expect(Math.max(...availableHistory)).toBeGreaterThanOrEqual(bytes);
+    else expect(Math.min(...availableHistory)).toBeLessThan(bytes);
     this.seen[isAccepted ? 'accepted' : 'refused'] += 1;
     return isAccepted;
   }

@@ -57,10 +57,10 @@ export async function fillStoppedCatalog(directory: string, filling: Filling, si
 }
 
 export async function openStoppedCatalog(directory: string): Promise<OpenCatalog> {
-  const room = { clock: steadyClock(systemClock), random: systemRandom, log: silentLog };
-  const store = await readStoreDirectory({ home: openOsDisk(directory), path: directory, ...room });
+  const environment = { clock: steadyClock(systemClock), random: systemRandom, log: silentLog };
+  const store = await readStoreDirectory({ home: openOsDisk(directory), path: directory, ...environment });
   const folder = `${directory}/catalog`;
-  const opened = { directory: store, folder, jobs: new Jobs(systemClock), waitsForJournals: false, ...room };
+  const opened = { directory: store, folder, jobs: new Jobs(systemClock), waitsForJournals: false, ...environment };
   return openCatalog(opened);
 }
 

@@ -32,7 +32,7 @@ import { CodingState } from '../../src/store/replica/coded/coding-state.ts';
 import { BlockInventory } from '../../src/store/replica/inventory.ts';
 import { Layouts } from '../../src/store/replica/layouts.ts';
 import { QueueSummary } from '../../src/store/replica/queue-summary.ts';
-import { Room } from '../../src/store/replica/room.ts';
+import { SpaceGuard } from '../../src/store/replica/room.ts';
 import type { ScrubContext } from '../../src/store/replica/scrub.ts';
 import { VolumeRegistry } from '../../src/store/replica/volume-registry.ts';
 import type { Storage } from '../../src/store/startup/storage.ts';
@@ -110,7 +110,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
   const kv = wrapDatabase(options.kv ?? new MemoryKv({ random }));
   const registry = new VolumeRegistry();
   const layouts = new Layouts(kv);
-  const room = new Room({ registry, layouts, clock });
+  const spaceGuard = new SpaceGuard({ registry, layouts, clock });
   const reported = new Set<Promise<void>>();
   const read: ReadContext = {
     registry,
@@ -143,7 +143,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     buckets: new BucketView(kv, clock),
     writes,
     blocks,
-    room,
+    spaceGuard,
     cache,
     countRead,
     clock,
@@ -162,7 +162,17 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     copiesSource: 'chosen',
   };
   const inventory = new BlockInventory(registry, clock);
-  const repair = { kv, layouts, registry, read, room, clock, graceMs, inventory, queue: new QueueSummary(kv, clock) };
+  const repair = {
+    kv,
+    layouts,
+    registry,
+    read,
+    spaceGuard,
+    clock,
+    graceMs,
+    inventory,
+    queue: new QueueSummary(kv, clock),
+  };
   const services = servicesAsAsked(localServices(context));
   return {
     kv,

@@ -10,14 +10,14 @@ import { openCatalog } from '../../src/store/startup/catalog/open-catalog.ts';
 import { readStoreDirectory } from '../../src/store/startup/directory/open-directory.ts';
 
 export async function withCatalog<T>(store: string, work: (kv: Kv) => Promise<T>): Promise<T> {
-  const room = { clock: systemClock, random: systemRandom, log: silentLog };
-  const directory = await readStoreDirectory({ home: openOsDisk(store), path: store, ...room });
+  const environment = { clock: systemClock, random: systemRandom, log: silentLog };
+  const directory = await readStoreDirectory({ home: openOsDisk(store), path: store, ...environment });
   const catalog = await openCatalog({
     directory,
     folder: join(store, 'catalog'),
     jobs: new Jobs(systemClock),
     waitsForJournals: false,
-    ...room,
+    ...environment,
   });
   try {
     return await work(catalog.kv);

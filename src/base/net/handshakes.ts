@@ -95,10 +95,10 @@ export class Handshakes {
   #addNewest(socket: Socket): void {
     this.#newest.add(socket);
     // A new TLS socket starts to read in the next tick, even if it was stopped before.
-    process.nextTick(() => this.#makeRoom());
+    process.nextTick(() => this.#trimNewest());
   }
 
-  #makeRoom(): void {
+  #trimNewest(): void {
     if (this.#newest.size <= newestSockets) return;
     this.#move(1, this.#newest, this.#waiting);
     if (!this.#isRotating) this.#rotate();

@@ -8,7 +8,7 @@ import { CopysetError } from '../errors.ts';
 /** Callers at other sites give up after 30 seconds of silence. */
 const maxWaitMs = 20_000;
 
-type Watcher = (room: string, isFull: boolean) => void;
+type Watcher = (queue: string, isFull: boolean) => void;
 
 export class AuditGate {
   readonly #clock: Clock;
@@ -20,24 +20,24 @@ export class AuditGate {
     this.#clock = clock;
   }
 
-  set(room: string, isFull: boolean): void {
-    if (isFull === this.#full.has(room)) return;
-    for (const wake of this.#full.get(room) ?? []) wake();
-    if (isFull) this.#full.set(room, new Set());
-    else this.#full.delete(room);
-    for (const watcher of this.#watchers) watcher(room, isFull);
+  set(queue: string, isFull: boolean): void {
+    if (isFull === this.#full.has(queue)) return;
+    for (const wake of this.#full.get(queue) ?? []) wake();
+    if (isFull) this.#full.set(queue, new Set());
+    else this.#full.delete(queue);
+    for (const watcher of this.#watchers) watcher(queue, isFull);
   }
 
   /** Reports the rooms that are full now, and each change until the returned function is called. */
   watch(watcher: Watcher): () => void {
-    for (const room of this.#full.keys()) watcher(room, true);
+    for (const queue of this.#full.keys()) watcher(queue, true);
     this.#watchers.add(watcher);
     return () => void this.#watchers.delete(watcher);
   }
 
   /** See `AuditLog.awaitRoom`. */
-  awaitRoom(room: string, call: CallOptions = {}): Promise<void> | undefined {
-    const waiters = this.#full.get(room);
+  awaitRoom(queue: string, call: CallOptions = {}): Promise<void> | undefined {
+    const waiters = this.#full.get(queue);
     return waiters && this.#wait(waiters, call);
   }
 

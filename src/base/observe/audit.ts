@@ -47,9 +47,9 @@ export type AuditLog = {
   /**
    * Call this before a change. Returns undefined if there is no need to wait, and rejects with `busy` after a while.
    */
-  awaitRoom(room: AuditRoom, call?: CallOptions): Promise<void> | undefined;
+  awaitRoom(queue: AuditRoom, call?: CallOptions): Promise<void> | undefined;
   /** Records a change that `awaitRoom` has allowed, whatever its result. */
-  change(room: AuditRoom, entry: AuditEntry): void;
+  change(queue: AuditRoom, entry: AuditEntry): void;
   /** Records a refusal, or anything else that must not wait. Pass `team` only if the sender is verified. */
   note(entry: AuditEntry, team?: string): void;
 };
@@ -71,15 +71,15 @@ type AuditedCall<T> = CallOptions & {
 /** Runs a call of another machine between two lines. Each caller has a room for each action. */
 export async function runAudited<T>(audit: AuditLog, call: AuditedCall<T>, work: () => Promise<T>): Promise<T> {
   const { entry, signal, createdBy } = call;
-  const room = `admin ${entry.who} ${entry.action}` as const;
-  await audit.awaitRoom(room, { signal });
-  audit.change(room, { ...entry, result: 'started' });
+  const queue = `admin ${entry.who} ${entry.action}` as const;
+  await audit.awaitRoom(queue, { signal });
+  audit.change(queue, { ...entry, result: 'started' });
   try {
     const result = await work();
-    audit.change(room, { ...entry, created: createdBy?.(result), result: 'ok' });
+    audit.change(queue, { ...entry, created: createdBy?.(result), result: 'ok' });
     return result;
   } catch (error) {
-    audit.change(room, { ...entry, ...failureOf(error) });
+    audit.change(queue, { ...entry, ...failureOf(error) });
     throw error;
   }
 }

@@ -17,7 +17,7 @@ export class ByteQueue {
   /** Where the bytes begin in the first page. */
   #start = 0;
   /** The unused space at the end of the last page. */
-  #roomBytes = 0;
+  #unusedBytes = 0;
   #bytes = 0;
 
   get bytes(): number {
@@ -26,11 +26,11 @@ export class ByteQueue {
 
   append(bytes: Uint8Array): void {
     for (let at = 0; at < bytes.byteLength;) {
-      if (this.#roomBytes === 0) this.#addPage(bytes.byteLength);
+      if (this.#unusedBytes === 0) this.#addPage(bytes.byteLength);
       const page = this.#pages.at(-1) as Uint8Array;
-      const part = partOf(bytes, at, this.#roomBytes);
-      copyInto(page, part, page.byteLength - this.#roomBytes);
-      this.#roomBytes -= part.byteLength;
+      const part = partOf(bytes, at, this.#unusedBytes);
+      copyInto(page, part, page.byteLength - this.#unusedBytes);
+      this.#unusedBytes -= part.byteLength;
       at += part.byteLength;
     }
     this.#bytes += bytes.byteLength;
@@ -52,14 +52,14 @@ export class ByteQueue {
     const isSmall = this.#pages.length === 0 && pieceBytes <= smallBytes;
     const page = isSmall ? Buffer.allocUnsafe(pieceBytes) : (freePages.pop() ?? Buffer.allocUnsafeSlow(pageBytes));
     this.#pages.push(page);
-    this.#roomBytes = page.byteLength;
+    this.#unusedBytes = page.byteLength;
   }
 
   #dropPage(): void {
     const page = this.#pages.shift() as Uint8Array;
     if (page.byteLength === pageBytes && freePages.length < maxFreePages) freePages.push(page);
     this.#start = 0;
-    if (this.#bytes === 0) this.#roomBytes = 0;
+    if (this.#bytes === 0) this.#unusedBytes = 0;
   }
 }
 

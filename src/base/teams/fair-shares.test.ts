@@ -42,10 +42,10 @@ function takeAll(shares: FairShares, key: string, address: string): ShareRequest
   }
 }
 
-const roomy = { capacityBytes: 800, smallBytes: 0, reservedForSmallBytes: 0, reservedForLargeBytes: 0 };
+const ample = { capacityBytes: 800, smallBytes: 0, reservedForSmallBytes: 0, reservedForLargeBytes: 0 };
 
 test('one machine gets half, and one key three quarters however many machines use it', () => {
-  const shares = new FairShares(roomy);
+  const shares = new FairShares(ample);
   expect(takeAll(shares, 'greedy', 'first')).toHaveLength(40);
   for (let machine = 0; machine < 100; machine++) takeAll(shares, 'greedy', `machine${machine}`);
   expect(shares.usedBytes).toBe(600);
@@ -53,7 +53,7 @@ test('one machine gets half, and one key three quarters however many machines us
 });
 
 test('the shares of two busy requesters become equal', () => {
-  const shares = new FairShares(roomy);
+  const shares = new FairShares(ample);
   const held = [...takeAll(shares, 'early', 'a'), ...takeAll(shares, 'late', 'a')];
   for (const key of ['early', 'late'])
     for (let at = 0; at < 500; at++) request(shares, 10, { key, team: key, address: 'a' });
@@ -108,13 +108,13 @@ test('any order of calls keeps the limits, and every request is granted in the e
 });
 
 test('a team gains no memory from more keys', () => {
-  const shares = new FairShares(roomy);
+  const shares = new FairShares(ample);
   for (let key = 0; key < 100; key++) request(shares, 10, { key: `child${key}`, team: 'greedy', address: 'a' });
   expect(shares.usedBytes).toBe(400);
 });
 
 test('teams are served in rotation, however many machines they have', () => {
-  const shares = new FairShares(roomy);
+  const shares = new FairShares(ample);
   const all = request(shares, 800);
   for (const address of ['1', '2', '3']) request(shares, 10, { key: 'a', team: 'a', address });
   for (const address of ['1', '1']) request(shares, 10, { key: 'b', team: 'b', address });

@@ -30,10 +30,11 @@ export function withRun(summary: CheckpointPass, folder: string, run: Run, nowMs
 /** Adds the findings about one run. */
 export function withFindings(summary: CheckpointPass, found: readonly RunFinding[]): CheckpointPass {
   const { findings, troubledRuns } = summary;
-  const hasRoom = ({ kind }: RunFinding) => findings.filter((each) => each.kind === kind).length < maxFindingsPerKind;
+  const isBelowLimit = ({ kind }: RunFinding) =>
+    findings.filter((each) => each.kind === kind).length < maxFindingsPerKind;
   return {
     ...summary,
-    findings: [...findings, ...found.filter(hasRoom)],
+    findings: [...findings, ...found.filter(isBelowLimit)],
     troubledRuns: troubledRuns + Number(found.some(({ kind }) => kind !== 'crowded')),
   };
 }

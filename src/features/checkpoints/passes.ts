@@ -63,7 +63,7 @@ function teamOf({ bucket }: Pass): string {
 }
 
 /** How many more checkpoints the passes of a team may remember. */
-type Room = { sightings: number };
+type Budget = { sightings: number };
 
 type PassOptions = LifecycleOptions & Pick<Pruning, 'context' | 'requireReadable'>;
 
@@ -109,9 +109,9 @@ export class CheckpointPasses {
     await this.#followBuckets(call);
     const nowMs = this.#options.context.clock.monotonicMs();
     return [...Map.groupBy(this.#passes.values(), teamOf)].flatMap(([team, passes]) => {
-      const room = { sightings: passes.reduce((left, pass) => left - pass.sightingCount, maxSightings) };
+      const budget = { sightings: passes.reduce((left, pass) => left - pass.sightingCount, maxSightings) };
       const work = async (pass: Pass) => {
-        if (this.#isCurrent(pass) && (await this.#advance(pass, room, call))) await this.#end(pass, call);
+        if (this.#isCurrent(pass) && (await this.#advance(pass, budget, call))) await this.#end(pass, call);
       };
       return passes.filter(({ beginsMs }) => nowMs >= beginsMs).map((pass) => ({ team, run: () => work(pass) }));
     });
@@ -149,7 +149,7 @@ export class CheckpointPasses {
   }
 
   /** Resolves with whether the pass has reached the end of the bucket. */
-  async #advance(pass: Pass, room: Room, { signal }: CallOptions): Promise<boolean> {
+  async #advance(pass: Pass, budget: Budget, { signal }: CallOptions): Promise<boolean> {
     const { context, requireReadable, sliceMs = defaultSliceMs } = this.#options;
     const { kv, clock, stamps, random } = context;
     const { bucket } = pass;
@@ -160,7 +160,7 @@ export class CheckpointPasses {
     try {
       for await (const folder of findRuns(kv, bucket.record, { patterns, after: pass.after, clock, signal })) {
         const pruning = { context, stamps, random, bucket, requireReadable, onDeleted, confirm, signal };
-        if (patterns.some((each) => matchesRun(each, folder))) await visitRun(pruning, pass, room, folder);
+        if (patterns.some((each) => matchesRun(each, folder))) await visitRun(pruning, pass, budget, folder);
         pass.after = folder;
         if (clock.monotonicMs() - beganMs >= sliceMs || !this.#isCurrent(pass)) return false;
       }
@@ -201,16 +201,16 @@ export class CheckpointPasses {
   }
 }
 
-async function visitRun(pruning: Pruning, pass: Pass, room: Room, folder: string): Promise<void> {
+async function visitRun(pruning: Pruning, pass: Pass, budget: Budget, folder: string): Promise<void> {
   const key = digestOf(folder);
   const earlier = pass.earlier.get(key);
   const remember = (sightings: Sightings) => {
     const growth = sightings.size - (earlier?.size ?? 0);
-    if (growth > room.sightings) return;
+    if (growth > budget.sightings) return;
     pass.earlier.delete(key);
     pass.seen.set(key, sightings);
     pass.sightingCount += growth;
-    room.sightings -= growth;
+    budget.sightings -= growth;
   };
   try {
     const pruned = await pruneRun(pruning, { folder, earlier, remember });

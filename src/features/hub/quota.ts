@@ -3,7 +3,7 @@ import { hubError } from './errors.ts';
 import type { HubBucket } from './hub-bucket.ts';
 
 /** Rejects with status 413 unless these files fit. This reserves nothing, so a write may still be refused. */
-export async function requireRoom({ store, name, options }: HubBucket, files: readonly { readonly size: number }[]) {
+export async function requireQuota({ store, name, options }: HubBucket, files: readonly { readonly size: number }[]) {
   const bytes = files.reduce((sum, { size }) => sum + size, 0);
   const freeBytes = await store.freeQuota(name, options);
   if (freeBytes === undefined || bytes <= freeBytes) return;

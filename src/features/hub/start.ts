@@ -51,11 +51,11 @@ async function startMirror({ options, stack, log, audit, metrics, storage }: Hos
     throw new CopysetError('request.invalid', `the Hub API is off for the mirror's bucket ${bucket}; ${advice}`);
   }
   const token = hubTokenFile && (await readHubToken(hubTokenFile));
-  const requireRoom = async (call: CallOptions) => {
+  const requireFreeSpace = async (call: CallOptions) => {
     const { record } = await findBucket(storage.context.kv, bucket, call);
-    await storage.repair.room.requireInClass(classOf(record), call);
+    await storage.repair.spaceGuard.requireInClass(classOf(record), call);
   };
-  const services = { store, requireRoom, log, audit, counters, clock: systemClock, random: systemRandom };
+  const services = { store, requireFreeSpace, log, audit, counters, clock: systemClock, random: systemRandom };
   const { Mirror } = await import('./mirror/mirror.ts');
   const mirror = new Mirror({
     url,

@@ -50,8 +50,8 @@ test('a flood fills only its own queue, and no change is dropped', async () => {
   expect(output.awaitRoom('writes ann')).toBeUndefined();
   for (let at = 0; at < 1500; at++) output.change('writes ann', change);
   await expect(output.awaitRoom('writes ann')).rejects.toMatchObject({ code: 'busy' });
-  for (const room of ['writes bob', 'settings ann', 'admin ann'] as const)
-    expect(output.awaitRoom(room)).toBeUndefined();
+  for (const queue of ['writes bob', 'settings ann', 'admin ann'] as const)
+    expect(output.awaitRoom(queue)).toBeUndefined();
   output.change('writes bob', { ...change, who: 'bob' });
   expect(output.trouble).toBeUndefined();
   time.ms += 10_000;
@@ -104,9 +104,9 @@ test('the overflow file spares a nearly full disk, has a limit, and cannot be us
   const path = join(directory, 'audit.log');
   const { output, time } = unreadLog();
   const size = async () => (await stat(path).catch(() => undefined))?.size;
-  const moves = async (room: AuditRoom, state: 'ok' | 'low' = 'ok') => {
+  const moves = async (queue: AuditRoom, state: 'ok' | 'low' = 'ok') => {
     const before = await size();
-    for (let at = 0; at < 500; at++) output.change(room, change);
+    for (let at = 0; at < 500; at++) output.change(queue, change);
     time.ms += 10_000;
     await tendLog(output, { directory, systemDisk: async () => ({ path, state, freeBytes: MiB }) });
     return (await size()) !== before;

@@ -20,7 +20,7 @@ import { NoteSums } from './note-sums.ts';
 const queueBytes = MiB;
 /** While all queues together hold this much, the rooms of teams are small. */
 const crowdedBytes = 64 * MiB;
-const smallRoomBytes = 32 * KiB;
+const smallQueueBytes = 32 * KiB;
 const sumPeriodMs = 10_000;
 /** A line of the audit log that has waited this long is reported. */
 const unreadMs = 10_000;
@@ -69,10 +69,10 @@ export class LogOutput implements AuditLog {
     if (!this.#offer('log', line)) this.droppedLines += 1;
   };
 
-  readonly awaitRoom: AuditLog['awaitRoom'] = (room, call) => this.gate.awaitRoom(room, call);
+  readonly awaitRoom: AuditLog['awaitRoom'] = (name, call) => this.gate.awaitRoom(name, call);
 
-  change(room: AuditRoom, entry: AuditEntry): void {
-    if (this.#add(room, this.#lineOf(entry)).bytes >= this.#capacityOf(room)) this.gate.set(room, true);
+  change(name: AuditRoom, entry: AuditEntry): void {
+    if (this.#add(name, this.#lineOf(entry)).bytes >= this.#capacityOf(name)) this.gate.set(name, true);
   }
 
   note(entry: AuditEntry, team?: string): void {
@@ -148,8 +148,8 @@ export class LogOutput implements AuditLog {
     return auditLine(entry, this.#clock.wallMs());
   }
 
-  #capacityOf(room: QueueName): number {
-    return this.#bytes < crowdedBytes || room.startsWith('admin ') ? queueBytes : smallRoomBytes;
+  #capacityOf(name: QueueName): number {
+    return this.#bytes < crowdedBytes || name.startsWith('admin ') ? queueBytes : smallQueueBytes;
   }
 
   #offer(name: QueueName, line: string): boolean {

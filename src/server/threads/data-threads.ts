@@ -222,7 +222,7 @@ export class DataThread {
       transferList: [port2, blocks],
     });
     this.#commands = new Outbox(this.#worker);
-    const stopWatching = audit?.gate.watch((room, isFull) => this.#commands.add({ kind: 'room', room, isFull }));
+    const stopWatching = audit?.gate.watch((queue, isFull) => this.#commands.add({ kind: 'auditGate', queue, isFull }));
     void this.gone.then(stopWatching);
     receiveAll<ThreadReport>(this.#worker, (report) => this.#take(report));
     this.#worker.on('error', (cause) => {
@@ -293,7 +293,7 @@ export class DataThread {
         threadTime.addToReport(report.team, report.ms);
         break;
       case 'change':
-        this.#audit?.change(report.room, report.entry);
+        this.#audit?.change(report.queue, report.entry);
         break;
       case 'note':
         this.#audit?.note(report.entry, report.team);

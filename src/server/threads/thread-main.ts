@@ -26,8 +26,8 @@ const reports = new Outbox<ThreadReport>(mainPort);
 const timeReports = reportThreadTime((team, ms) => reports.add({ kind: 'time', team, ms }));
 const gate = new AuditGate(systemClock);
 const auditLog: AuditLog = {
-  awaitRoom: (room, call) => gate.awaitRoom(room, call),
-  change: (room, entry) => reports.add({ kind: 'change', room, entry }),
+  awaitRoom: (queue, call) => gate.awaitRoom(queue, call),
+  change: (queue, entry) => reports.add({ kind: 'change', queue, entry }),
   note: (entry, team) => reports.add({ kind: 'note', entry, team }),
 };
 
@@ -36,7 +36,7 @@ try {
   receiveAll<ThreadCommand>(mainPort, (command) => {
     if (command.kind === 'certificate') server.setCertificate?.(command.certificate);
     else if (command.kind === 'account') server.setAccount(command.account);
-    else if (command.kind === 'room') gate.set(command.room, command.isFull);
+    else if (command.kind === 'auditGate') gate.set(command.queue, command.isFull);
     else void drain(server, command.deadlineMs);
   });
   reports.add({ kind: 'listening' });

@@ -18,7 +18,7 @@ export class LeasedKv implements Wrapper<Kv> {
   constructor(inner: Kv, lease: Lease) {
     this.#inner = inner;
     this.#lease = lease;
-    this.limits = withRoomForOneOperation(inner.limits);
+    this.limits = reserveOneOperation(inner.limits);
   }
 
   get(key: Uint8Array, options?: CallOptions): Promise<Entry | undefined> {
@@ -76,7 +76,7 @@ export class LeasedKv implements Wrapper<Kv> {
 }
 
 /** The limits for the callers of a store that adds an operation with a short value to their commits. */
-export function withRoomForOneOperation(limits: KvLimits): KvLimits {
+export function reserveOneOperation(limits: KvLimits): KvLimits {
   return {
     ...limits,
     maxOpsPerCommit: limits.maxOpsPerCommit - 1,

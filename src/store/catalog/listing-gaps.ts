@@ -115,11 +115,11 @@ export class ListingGaps {
     const others = (own.get(name) ?? []).filter((other) => !contains(range, other));
     own.delete(name);
     own.set(name, others.concat(gap ?? []).slice(-maxGapsPerListing));
-    this.#makeRoom();
+    this.#evict();
   }
 
   /** The team with the most listings loses one. */
-  #makeRoom(): void {
+  #evict(): void {
     if (this.#byTeam.values().reduce((sum, { size }) => sum + size, 0) <= maxListings) return;
     const [team, own] = this.#byTeam.entries().reduce((most, each) => (each[1].size > most[1].size ? each : most));
     own.delete(own.keys().next().value as string);

@@ -79,10 +79,10 @@ export type Need = {
 };
 
 /** `isAll` says that the shares are a snapshot of all shares. Otherwise they are one page that has enough space. */
-type Room = { readonly shares: Shares; readonly isAll: boolean };
+type FoundShares = { readonly shares: Shares; readonly isAll: boolean };
 
 /** Takes steps 1 to 3. */
-export async function findRoom(kv: Kv, need: Need, options: CallOptions): Promise<Room> {
+export async function findShares(kv: Kv, need: Need, options: CallOptions): Promise<FoundShares> {
   const first = await readPage(kv, need.bucket, 0, options);
   const pages = pagesOf(first);
   if (pages === 1) return { shares: first, isAll: true };
@@ -113,7 +113,7 @@ export async function chooseShares(
   check: (all: Shares) => void,
   options: CallOptions,
 ): Promise<Shares> {
-  let { shares, isAll } = await findRoom(kv, need, options);
+  let { shares, isAll } = await findShares(kv, need, options);
   if (!isAll) return shares;
   for (let tries = 0; tries < maxGatherings; tries++) {
     const [first, ...others] = shares;

@@ -21,7 +21,7 @@ import {
   addPages,
   chooseShares,
   excessBytesOf,
-  findRoom,
+  findShares,
   freeBytesOf,
   mergePages,
   readAllShares,
@@ -76,7 +76,7 @@ export async function planUsage(
   const change = { bytes: bytes + uploadBytes, objects: objectsIn(added) - objectsIn(removed) };
   if (change.bytes === 0 && change.objects === 0) return counts;
   const refuseIfFull = (all: Shares) => {
-    if (!mayExceed && change.bytes > roomIn(all)) throw quotaExceeded(bucket);
+    if (!mayExceed && change.bytes > unusedBytesOf(all)) throw quotaExceeded(bucket);
   };
   const shares = await chooseShares(kv, { bucket: bucket.id, bytes: change.bytes, stamps }, refuseIfFull, options);
   // The quota was removed after the bucket was read. A commit that expects the old record of the bucket will fail.
@@ -93,7 +93,7 @@ export async function planUsage(
   };
 }
 
-function roomIn(all: Shares): number {
+function unusedBytesOf(all: Shares): number {
   return Math.max(0, freeBytesOf(all) - excessBytesOf(all));
 }
 
@@ -178,9 +178,9 @@ export async function quotaCheck(
   const { shares, isAll } =
     bytes === undefined
       ? { shares: await readAllShares(kv, bucket.id, options), isAll: true }
-      : await findRoom(kv, { bucket: bucket.id, bytes: bytes - replacedBytes, stamps }, options);
+      : await findShares(kv, { bucket: bucket.id, bytes: bytes - replacedBytes, stamps }, options);
   if (!isAll || shares.length === 0) return undefined;
-  const maxBytes = replacedBytes + roomIn(shares);
+  const maxBytes = replacedBytes + unusedBytesOf(shares);
   const check = (size: number) => {
     if (size > maxBytes) throw quotaExceeded(bucket);
   };

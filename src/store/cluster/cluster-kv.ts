@@ -10,7 +10,7 @@ import type { Wrapper } from '../../base/wrapper.ts';
 import { idBytes } from '../../contracts/storage/ids.ts';
 import { keyPrefixes } from '../catalog/codec.ts';
 import type { Lease } from '../catalog/lease.ts';
-import { LeasedKv, withRoomForOneOperation } from '../catalog/leased-kv.ts';
+import { LeasedKv, reserveOneOperation } from '../catalog/leased-kv.ts';
 import { RecordCache } from '../catalog/record-cache.ts';
 import { bucketDeletionKey, settingsKey } from '../catalog/records/lease.ts';
 import { maxAttempts } from '../catalog/stored.ts';
@@ -68,7 +68,7 @@ export function clusterKv(database: Kv, membership: Membership, random: Random):
 
   return {
     commit,
-    limits: withRoomForOneOperation(kv.limits),
+    limits: reserveOneOperation(kv.limits),
     get: (key, options) => despiteLapse(lease, () => get(key, options), options),
     // These calls neither use the cache nor change a setting.
     range: (query, options) => despiteLapse(lease, () => kv.range(query, options), options),

@@ -200,7 +200,7 @@ export class BlockCache {
     this.usedBytes += space;
     const block = { path: `${name.slice(0, 2)}/${name}-${bytes.byteLength}`, bytes: bytes.byteLength, isCopy };
     try {
-      if (await this.makeRoom()) {
+      if (await this.evictToBudget()) {
         await this.#write(block.path, sealAt(addressOf(name), [bytes], { blockBytes: block.bytes, table }));
         (this.#pinned.has(name) ? this.#kept : this.#evictable).set(name, block);
         this.onChange(name);
@@ -218,7 +218,7 @@ export class BlockCache {
   }
 
   /** Evicts blocks until the budget holds. Resolves with false if that is impossible. */
-  makeRoom(): Promise<boolean> {
+  evictToBudget(): Promise<boolean> {
     return this.#evictDownTo(this.budgetBytes);
   }
 
@@ -385,9 +385,9 @@ export class BlockCache {
       void this.#remove(name);
       if (this.#removing.size >= maxRemovalsAtOnce) await Promise.all(this.#removing.values());
     }
-    const hasRoom = this.usedBytes <= maxBytes;
+    const hasSpace = this.usedBytes <= maxBytes;
     await Promise.all(this.#removing.values());
-    return hasRoom;
+    return hasSpace;
   }
 
   async #discard(name: BlockName, error: CopysetError): Promise<void> {

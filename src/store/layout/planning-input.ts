@@ -117,7 +117,9 @@ class Shares {
   fill(group: number): void {
     const { volumes, min } = this.#tree.groups[group] as SpreadTree['groups'][number];
     while ((this.#ofGroups[group] as number) < min * partitionCount) {
-      this.#give(volumes.filter((volume) => this.#hasRoom(volume)).reduce((left, right) => this.#emptier(left, right)));
+      this.#give(
+        volumes.filter((volume) => this.#hasCapacity(volume)).reduce((left, right) => this.#emptier(left, right)),
+      );
     }
   }
 
@@ -126,10 +128,10 @@ class Shares {
     for (const group of this.#path(volume)) this.#ofGroups[group] = (this.#ofGroups[group] as number) + 1;
   }
 
-  #hasRoom(volume: number): boolean {
-    const groupHasRoom = (group: number) =>
+  #hasCapacity(volume: number): boolean {
+    const groupHasCapacity = (group: number) =>
       (this.#ofGroups[group] as number) < (this.#tree.groups[group]?.max ?? 0) * partitionCount;
-    return (this.ofVolumes[volume] as number) < partitionCount && this.#path(volume).every(groupHasRoom);
+    return (this.ofVolumes[volume] as number) < partitionCount && this.#path(volume).every(groupHasCapacity);
   }
 
   #emptier(left: number, right: number): number {

@@ -12,7 +12,7 @@ const volumesOf = memoize((layout: ClassLayout) => [...new Set(layout.copysets.f
  * volumes that have refused one of its blocks.
  */
 export async function whyMoveMustWait(
-  { layouts, registry, room }: Storage['repair'],
+  { layouts, registry, spaceGuard }: Storage['repair'],
   classId: number,
   full: ReadonlySet<VolumeId>,
   options: CallOptions = {},
@@ -25,6 +25,6 @@ export async function whyMoveMustWait(
     if (hasHoles) return `another volume, because each block needs ${layout.copies}`;
   }
   const needed = [...full].filter((id) => volumesOf(layout).includes(id));
-  using claim = await room.claim(needed, { bytes: 0, isRepair: false }, options);
+  using claim = await spaceGuard.claim(needed, { bytes: 0, isRepair: false }, options);
   return claim.refused.length === 0 ? undefined : `room on volume ${claim.refused[0]}`;
 }

@@ -227,7 +227,7 @@ export async function repairRound(
 ): Promise<void> {
   const { repair } = storage;
   const call = { signal, isOwn: share.isOwn };
-  await repair.room.review({ signal });
+  await repair.spaceGuard.review({ signal });
   const { revision } = await repair.kv.status({ signal });
   const [startedMs, repairedBefore] = [repair.clock.monotonicMs(), storage.repaired.blocks];
   const stateBefore = describeState(storage);
@@ -240,7 +240,7 @@ export async function repairRound(
   }
   const tookMs = repair.clock.monotonicMs() - startedMs;
   const isLong = (await timeForLongQueue(storage, startedMs, call)) > 0;
-  const isWaiting = isIdle || repair.room.shortages.length > 0;
+  const isWaiting = isIdle || repair.spaceGuard.shortages.length > 0;
   if (!isLong && (!isWaiting || tookMs < rest.minMs)) return;
   const ms = Math.min(isLong ? rest.maxMsIfLong : rest.maxMs, rest.factor * tookMs);
   const endsWithin = async (pauseMs: number) => {

@@ -173,8 +173,8 @@ function* batchesOf(page: readonly Put[], level: number, maxWrites: number): Gen
     batch.delete.push(...change.delete);
     batch.records += 1;
     batch.bytes += (result === undefined ? 0 : bytesOfEntry(result)) + totalBytes(change.delete);
-    const hasRoom = batch.put.length + batch.delete.length + 2 <= maxWrites && batch.bytes < bytesPerCommit;
-    if (hasRoom && record !== page.at(-1)) continue;
+    const canGrow = batch.put.length + batch.delete.length + 2 <= maxWrites && batch.bytes < bytesPerCommit;
+    if (canGrow && record !== page.at(-1)) continue;
     yield { ...batch, next: successor(record.key) };
     batch = newBatch();
   }

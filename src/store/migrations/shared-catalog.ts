@@ -7,7 +7,7 @@ import { defaultLeaseMs } from '../catalog/lease.ts';
 import { LeasedKv } from '../catalog/leased-kv.ts';
 import { findRunningNodes } from '../catalog/nodes.ts';
 import type { StoreEntry } from '../catalog/records/store-entry.ts';
-import { roomIn, type SpaceUsage } from '../kv/etcd/space.ts';
+import { availableBytesIn, type SpaceUsage } from '../kv/etcd/space.ts';
 import type { Kv } from '../kv/kv.ts';
 import { findEarlierStore, type Migration, migrateFormat } from './catalog.ts';
 
@@ -36,7 +36,7 @@ export async function migrateSharedFormat(kv: Kv & WithSpace, migration: SharedM
     if (locked === undefined) return;
     const running = await findRunningNodes(holder, { signal });
     if (running.length > 0) throw stillRunning(running.map(({ name, lease }) => `node ${name} at ${lease.endpoint}`));
-    if (locked.record.migration === undefined) await requireRoom(kv, migration);
+    if (locked.record.migration === undefined) await requireFreeSpace(kv, migration);
     await migrateFormat(new LeasedKv(kv, lock), migration).catch(explainFullEtcd);
   } finally {
     await lock.release();
@@ -44,15 +44,15 @@ export async function migrateSharedFormat(kv: Kv & WithSpace, migration: SharedM
 }
 
 /** The share of etcd's quota that must be free for the checksums, and for the history of the rewritten records. */
-const neededRoom = 0.1;
+const neededFreeFraction = 0.1;
 const quotaAdvice =
   "raise etcd's quota with --quota-backend-bytes. In a site that runs its own etcd, set `quotaBytes` in each " +
   'site.json, and delete its line `crc32c`';
 
 /** A migration that fills etcd would leave the store to neither release, and only a running store can free space. */
-export async function requireRoom(database: WithSpace, { signal }: CallOptions): Promise<void> {
+export async function requireFreeSpace(database: WithSpace, { signal }: CallOptions): Promise<void> {
   const usage = await database.space?.({ signal });
-  if (usage === undefined || roomIn(usage) >= neededRoom * usage.quotaBytes) return;
+  if (usage === undefined || availableBytesIn(usage) >= neededFreeFraction * usage.quotaBytes) return;
   throw new CopysetError('disk.full', 'etcd is too full for the migration of the catalog. Nothing was changed', {
     details: { hint: `free space with the earlier release and defragment etcd, or ${quotaAdvice}` },
   });

@@ -16,7 +16,7 @@ import type { Stamps } from '../catalog/stamps.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BlockStore } from '../replica/block-store.ts';
 import type { CopiesSource } from '../replica/core/default-copies.ts';
-import type { Room } from '../replica/room.ts';
+import type { SpaceGuard } from '../replica/room.ts';
 import type { CountRead } from './content/cached-blocks.ts';
 import type { ManifestNodes } from './content/manifest.ts';
 import type { WritePace } from './limits/contract.ts';
@@ -82,7 +82,7 @@ export type ObjectContext = {
   /** Counts the bytes of bodies by the kind of thread that has put them into blocks. */
   readonly countFilled?: ((thread: 'main' | 'data', bytes: number) => void) | undefined;
   /** Keeps background work out of the clients' last space. An edge has no volumes, and therefore none. */
-  readonly room?: Pick<Room, 'claimBlock' | 'claimOptional'> | undefined;
+  readonly spaceGuard?: Pick<SpaceGuard, 'claimBlock' | 'claimOptional'> | undefined;
   /** The clock for ages and timeouts. Changes to the system clock do not affect it. */
   readonly clock: Clock;
   readonly stamps: Stamps;

@@ -118,14 +118,14 @@ export function classWithRule(kv: Kv, { copies, rule }: ClassRule, options: Call
     const same = ruled.find((layout) => layout.copies === copies && printRule(layout.rule) === printRule(rule));
     if (same !== undefined) return same;
     if (ruled.length >= maxRules) throw tooMany(`${maxRules} placement rules`, ruled);
-    requireRoomForClass(layouts);
+    requireClassFits(layouts);
     return { classId: firstRuledClass + ruled.length, copies, rule };
   };
   return ensureClass(kv, choose, options);
 }
 
 /** Throws `precondition_failed` if a change of volumes would not fit into a commit with one more layout. */
-export function requireRoomForClass(layouts: readonly ClassLayout[]): void {
+export function requireClassFits(layouts: readonly ClassLayout[]): void {
   const added = layouts.filter(isAddedClass);
   if (added.length >= maxAddedClasses) throw tooMany(`${maxAddedClasses} erasure codes and placement rules`, added);
 }

@@ -7,7 +7,7 @@ import type { Kv } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { volumeId, volumesOnNodes } from '../layout/cluster-arbitrary.ts';
 import type { ClassLayout } from '../layout/layout.ts';
-import { changeVolumes, requireRoomForClass, setVolumeState, volumesPerChange } from './change-volumes.ts';
+import { changeVolumes, requireClassFits, setVolumeState, volumesPerChange } from './change-volumes.ts';
 import { classWithCode } from './coded-classes.ts';
 
 const code = parseCode('4+2');
@@ -56,9 +56,10 @@ describe('a coded class', () => {
     const kv = await storeWith(disks([1]));
     const layouts = [...(await changeVolumes(kv, () => []))];
     // A node adds its lease, the settings key and a mark of the history to the commit.
-    const room = Math.floor((kv.limits.maxOpsPerCommit - 3 - 2 * volumesPerChange) / 3);
-    while (layouts.length < room) layouts.push({ ...(layouts[0] as ClassLayout), classId: 0x8420 + layouts.length });
-    expect(() => requireRoomForClass(layouts)).toThrow('at most 10 erasure codes and placement rules');
-    expect(() => requireRoomForClass(layouts.slice(0, -1))).not.toThrow();
+    const maxClasses = Math.floor((kv.limits.maxOpsPerCommit - 3 - 2 * volumesPerChange) / 3);
+    while (layouts.length < maxClasses)
+      layouts.push({ ...(layouts[0] as ClassLayout), classId: 0x8420 + layouts.length });
+    expect(() => requireClassFits(layouts)).toThrow('at most 10 erasure codes and placement rules');
+    expect(() => requireClassFits(layouts.slice(0, -1))).not.toThrow();
   });
 });

@@ -3,7 +3,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { ClassId } from '../../contracts/storage/block-address.ts';
 import { classesPerCode, codedClassId, fragmentCount } from '../../contracts/storage/erasure-code.ts';
 import type { Kv } from '../kv/kv.ts';
-import { ensureClass, requireRoomForClass } from './change-volumes.ts';
+import { ensureClass, requireClassFits } from './change-volumes.ts';
 import { type CodedClass, requireFit } from './core/code-fit.ts';
 
 /**
@@ -19,7 +19,7 @@ export function classWithCode(kv: Kv, { code, kind }: CodedClass, options: CallO
       const ofCode = layouts.filter(({ classId }) => classId >= firstId && classId < firstId + classesPerCode);
       const same = ofCode.find(({ coded }) => coded?.kind === kind);
       if (same !== undefined) return same;
-      requireRoomForClass(layouts);
+      requireClassFits(layouts);
       const variant = kind === undefined ? 0 : Math.max(0, ...ofCode.map(({ classId }) => classId - firstId)) + 1;
       return { classId: codedClassId(code, variant), copies: fragmentCount(code), coded: { kind } };
     },

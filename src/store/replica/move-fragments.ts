@@ -145,7 +145,7 @@ class SlotFiller {
 
   async put(slot: WantedSlot, fragment: SealedBlock): Promise<SlotState> {
     const id = present(slot.volume, 'the volume of a slot');
-    const result = await this.#ask(id, (volume, call) => this.#context.room.put(volume, fragment, call));
+    const result = await this.#ask(id, (volume, call) => this.#context.spaceGuard.put(volume, fragment, call));
     if (result instanceof CopysetError) {
       this.#context.read.onFailure(id, result);
       return 'failed';

@@ -252,7 +252,7 @@ async function moveBlock(context: MoveContext, block: MovingBlock, call: CallOpt
   const lacking = lackingVolumes(wanted(layout, item.address.name), item.stored);
   const targets = lacking.filter((id) => context.registry.isAvailable(id));
   const need = { bytes: item.storedBytes, isRepair: needsRepair(context, block) };
-  using claim = await context.room.claimForPut(targets, need, call);
+  using claim = await context.spaceGuard.claimForPut(targets, need, call);
   const without = claim.refused;
   if (targets.length > 0 && without.length === targets.length) return { outcome: 'unfinished', writes: 0, bytes: 0 };
   try {

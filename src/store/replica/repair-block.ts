@@ -19,7 +19,7 @@ import { sealNamed } from '../volume/stored-form.ts';
 import type { ReadContext } from './cached-copies.ts';
 import { checkCodedBlock } from './coded/check-block.ts';
 import type { Layouts } from './layouts.ts';
-import type { Room } from './room.ts';
+import type { SpaceGuard } from './room.ts';
 import { readOrSalvage } from './salvage.ts';
 import { type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
 
@@ -27,7 +27,7 @@ export type RepairContext = {
   readonly layouts: Layouts;
   readonly registry: VolumeRegistry;
   readonly read: ReadContext;
-  readonly room: Room;
+  readonly spaceGuard: SpaceGuard;
 };
 
 /** The number of blocks that are repaired at the same time for each disk, and the memory that all disks share. */
@@ -96,7 +96,8 @@ export async function repairBlock(
     bad.map(async ({ id, state }) => {
       const volume = context.registry.volume(id);
       if (volume === undefined || options.without?.includes(id)) return { id, done: false };
-      const put = (call: CallOptions) => context.room.put(volume, block, { ...call, replace: state === 'damaged' });
+      const put = (call: CallOptions) =>
+        context.spaceGuard.put(volume, block, { ...call, replace: state === 'damaged' });
       return withVolumeTimeout(context.read.clock, options, put).then(
         () => ({ id, done: true }),
         (error) => reportFailedWrite(context, id, error),

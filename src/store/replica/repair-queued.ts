@@ -135,7 +135,7 @@ async function planRepair(
 
 /** Whether these commits queue a block that has no spare, and that this process can repair now. */
 export async function queuesUrgentRepair(context: RepairContext, changes: readonly Change[], options: QueueOptions) {
-  const full = new Set(context.room.shortages.map(({ volume }) => volume));
+  const full = new Set(context.spaceGuard.shortages.map(({ volume }) => volume));
   for (const { value } of changes.flatMap(({ puts }) => puts.filter(({ key }) => isRepairKey(key)))) {
     const { classId, name, volumes } = repairCodec.decode(value);
     const plan = await planRepair(context, { classId, volumes, partition: partitionOf(name) }, options);
@@ -162,9 +162,9 @@ export async function processRepairQueue(
     using _ = await memory.acquire(Math.min(maxBytes, estimateMemory(classId, storedBytes)), call);
     const startedMs = clock.monotonicMs();
     const need = { bytes: await bytesToWrite(context, entry.record, lacking, call), isRepair: true };
-    using claim = await context.room.claimForPut(lacking, need, call);
-    const waitsForRoom = lacking.length > 0 && claim.refused.length === lacking.length && !mayBeLost;
-    const bytes = waitsForRoom ? undefined : await repairEntry(context, entry, call);
+    using claim = await context.spaceGuard.claimForPut(lacking, need, call);
+    const waitsForSpace = lacking.length > 0 && claim.refused.length === lacking.length && !mayBeLost;
+    const bytes = waitsForSpace ? undefined : await repairEntry(context, entry, call);
     const ok = typeof bytes === 'number';
     report[ok ? 'repaired' : 'left'] += 1;
     if (bytes === 'unreadable') report.unreadable += 1;
@@ -188,7 +188,9 @@ async function bytesToWrite(
   call: CallOptions,
 ): Promise<number> {
   const usualBytes = usualSize(record.classId);
-  return (await context.room.hasLessThan(lacking, usualBytes, call)) ? askSize(context, record, call) : usualBytes;
+  return (await context.spaceGuard.hasLessThan(lacking, usualBytes, call))
+    ? askSize(context, record, call)
+    : usualBytes;
 }
 
 function usualSize(classId: number): number {

@@ -49,7 +49,7 @@ describe.each(['copies', 'fragments'])('with %s', (form) => {
       for (const volume of volumes) volume.reads = 0;
       await movePartitions(repair, noRest);
       await processRepairQueue(repair, noRest);
-      await repair.room.review({});
+      await repair.spaceGuard.review({});
       return volumes.reduce((sum, { reads }) => sum + reads, 0);
     };
     const empty = async (volume: Volume) => {
@@ -59,7 +59,7 @@ describe.each(['copies', 'fragments'])('with %s', (form) => {
       }
     };
     const registered = ({ id }: Volume) => registry.get(id) as RegisteredVolume;
-    const causes = () => repair.room.shortages.map(({ cause }) => cause);
+    const causes = () => repair.spaceGuard.shortages.map(({ cause }) => cause);
     return { kv, volumes, pass, empty, registered, causes };
   }
 

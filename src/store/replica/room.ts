@@ -32,7 +32,7 @@ export type Claim = Disposable & { readonly refused: readonly VolumeId[] };
 /** The bytes of all claims on a file system so far, and of those that have ended. */
 type Claimed = { begun: number; ended: number };
 
-type VolumeRoom = {
+type VolumeSpace = {
   measured?: { readonly usage: VolumeUsage; readonly claimed: Claimed; readonly ended: number };
   measuring?: Promise<void> | undefined;
   askedAtMs: number;
@@ -49,15 +49,15 @@ const probing = { afterFailures: 3, periodMs: 10_000 };
 /** Work that still waits asks again within this time. */
 const forgetShortageMs = 60_000;
 
-type RoomDependencies = { readonly registry: VolumeRegistry; readonly layouts: Layouts; readonly clock: Clock };
+type Dependencies = { readonly registry: VolumeRegistry; readonly layouts: Layouts; readonly clock: Clock };
 
-export class Room {
-  readonly #deps: RoomDependencies;
-  readonly #volumes = new WeakMap<Volume, VolumeRoom>();
+export class SpaceGuard {
+  readonly #deps: Dependencies;
+  readonly #volumes = new WeakMap<Volume, VolumeSpace>();
   readonly #fileSystems = new Map<string, Claimed>();
   readonly #shortages = new Map<string, Shortage & { readonly need: Need; readonly atMs: number }>();
 
-  constructor(deps: RoomDependencies) {
+  constructor(deps: Dependencies) {
     this.#deps = deps;
   }
 
@@ -70,28 +70,28 @@ export class Room {
   async review(call: CallOptions): Promise<void> {
     const { registry, clock } = this.#deps;
     for (const [key, { volume, cause, need, atMs }] of this.#shortages) {
-      const room = registry.get(volume)?.entry.state === 'active' ? await this.#look(volume, call) : undefined;
-      const lasts = room !== undefined && (cause === 'rejects' ? room.failures > 0 : !fits(room, need));
+      const space = registry.get(volume)?.entry.state === 'active' ? await this.#look(volume, call) : undefined;
+      const lasts = space !== undefined && (cause === 'rejects' ? space.failures > 0 : !fits(space, need));
       if (!lasts || clock.monotonicMs() - atMs > forgetShortageMs) this.#shortages.delete(key);
     }
   }
 
   /** Whether one of the volumes has some free space, but less than `bytes`. */
   async hasLessThan(volumes: readonly VolumeId[], bytes: number, call: CallOptions): Promise<boolean> {
-    const rooms = await Promise.all(volumes.map((id) => this.#look(id, call)));
-    return rooms.map((room) => room?.measured?.usage.freeBytes ?? 0).some((free) => free > 0 && free < bytes);
+    const spaces = await Promise.all(volumes.map((id) => this.#look(id, call)));
+    return spaces.map((space) => space?.measured?.usage.freeBytes ?? 0).some((free) => free > 0 && free < bytes);
   }
 
   /** Claims the space on each volume that has it. A volume whose space is unknown is not refused. */
   async claim(volumes: readonly VolumeId[], need: Need, call: CallOptions): Promise<Claim> {
-    const rooms = await Promise.all(volumes.map((id) => this.#look(id, call)));
+    const spaces = await Promise.all(volumes.map((id) => this.#look(id, call)));
     const [refused, granted]: [VolumeId[], Claimed[]] = [[], []];
     for (const [at, volume] of volumes.entries()) {
-      const room = rooms[at];
-      if (room?.measured === undefined) continue;
-      if (fits(room, need)) {
-        room.measured.claimed.begun += need.bytes;
-        granted.push(room.measured.claimed);
+      const space = spaces[at];
+      if (space?.measured === undefined) continue;
+      if (fits(space, need)) {
+        space.measured.claimed.begun += need.bytes;
+        granted.push(space.measured.claimed);
       } else {
         refused.push(volume);
         if (need.isOptional !== true) this.#note({ volume, cause: need.isRepair ? 'full' : 'reserve' }, need);
@@ -110,25 +110,25 @@ export class Room {
     const refused = [...claim.refused];
     for (const id of volumes.filter((each) => !claim.refused.includes(each))) {
       const volume = this.#deps.registry.volume(id);
-      const room = volume && this.#roomOf(volume);
-      if (room === undefined || room.failures < probing.afterFailures) continue;
+      const space = volume && this.#spaceOf(volume);
+      if (space === undefined || space.failures < probing.afterFailures) continue;
       this.#note({ volume: id, cause: 'rejects' }, need);
-      if (nowMs - room.triedAtMs < probing.periodMs) refused.push(id);
-      else room.triedAtMs = nowMs;
+      if (nowMs - space.triedAtMs < probing.periodMs) refused.push(id);
+      else space.triedAtMs = nowMs;
     }
     return { ...claim, refused };
   }
 
   /** Writes a copy or fragment for a repair or a move, and remembers whether the volume took it. */
   async put(volume: Volume, block: SealedBlock, options: PutOptions): Promise<void> {
-    const room = this.#roomOf(volume);
+    const space = this.#spaceOf(volume);
     try {
       await volume.put(block, options);
-      room.failures = 0;
+      space.failures = 0;
     } catch (error) {
       if (isCopysetError(error, 'disk.full', 'disk.io', 'volume.gone', 'volume.retired', 'access.denied'))
-        room.failures += 1;
-      room.triedAtMs = this.#deps.clock.monotonicMs();
+        space.failures += 1;
+      space.triedAtMs = this.#deps.clock.monotonicMs();
       throw error;
     }
   }
@@ -178,43 +178,43 @@ export class Room {
     this.#shortages.set(`${shortage.volume} ${shortage.cause}`, { ...shortage, need, atMs });
   }
 
-  #roomOf(volume: Volume): VolumeRoom {
-    const room = this.#volumes.get(volume) ?? { askedAtMs: Number.NEGATIVE_INFINITY, failures: 0, triedAtMs: 0 };
-    this.#volumes.set(volume, room);
-    return room;
+  #spaceOf(volume: Volume): VolumeSpace {
+    const space = this.#volumes.get(volume) ?? { askedAtMs: Number.NEGATIVE_INFINITY, failures: 0, triedAtMs: 0 };
+    this.#volumes.set(volume, space);
+    return space;
   }
 
   /** Measures the volume if that is due. Resolves with undefined if it is not available. */
-  async #look(id: VolumeId, { signal }: CallOptions): Promise<VolumeRoom | undefined> {
+  async #look(id: VolumeId, { signal }: CallOptions): Promise<VolumeSpace | undefined> {
     const { registry, clock } = this.#deps;
     const volume = registry.isOffline(id) ? undefined : registry.volume(id);
     if (volume === undefined) return undefined;
-    const room = this.#roomOf(volume);
-    if (room.measuring === undefined && (clock.monotonicMs() - room.askedAtMs >= maxAgeMs || isOverclaimed(room))) {
-      room.askedAtMs = clock.monotonicMs();
-      room.measuring = this.#measure(volume, room);
+    const space = this.#spaceOf(volume);
+    if (space.measuring === undefined && (clock.monotonicMs() - space.askedAtMs >= maxAgeMs || isOverclaimed(space))) {
+      space.askedAtMs = clock.monotonicMs();
+      space.measuring = this.#measure(volume, space);
     }
-    const waitMs = room.askedAtMs + measureWaitMs - clock.monotonicMs();
-    if (room.measuring !== undefined && waitMs > 0) await settlesWithin(room.measuring, waitMs, { clock, signal });
-    return room;
+    const waitMs = space.askedAtMs + measureWaitMs - clock.monotonicMs();
+    if (space.measuring !== undefined && waitMs > 0) await settlesWithin(space.measuring, waitMs, { clock, signal });
+    return space;
   }
 
   /** Several callers share a measurement, so none of them may abort it. The volume monitor deals with failures. */
-  async #measure(volume: Volume, room: VolumeRoom): Promise<void> {
+  async #measure(volume: Volume, space: VolumeSpace): Promise<void> {
     const { registry, clock } = this.#deps;
-    const before = room.measured && { claimed: room.measured.claimed, ended: room.measured.claimed.ended };
+    const before = space.measured && { claimed: space.measured.claimed, ended: space.measured.claimed.ended };
     const [answer] = await Promise.allSettled([withVolumeTimeout(clock, {}, (call) => volume.usage(call))]);
-    room.measuring = undefined;
+    space.measuring = undefined;
     if (answer.status === 'rejected') return;
     const usage = answer.value;
     const key = usage.device === undefined ? volume.id : `${registry.get(volume.id)?.node} ${usage.device}`;
     const claimed = this.#fileSystems.getOrInsertComputed(key, () => ({ begun: 0, ended: 0 }));
-    room.measured = { usage, claimed, ended: before?.claimed === claimed ? before.ended : claimed.ended };
+    space.measured = { usage, claimed, ended: before?.claimed === claimed ? before.ended : claimed.ended };
   }
 }
 
 /** The last block may reach into the reserve. The volume is then nearly full, which makes garbage collection hurry. */
-function fits({ measured }: VolumeRoom, { bytes, isRepair, isOptional }: Need): boolean {
+function fits({ measured }: VolumeSpace, { bytes, isRepair, isOptional }: Need): boolean {
   if (measured === undefined) return true;
   const { usage, claimed, ended } = measured;
   // A repair does not make way for other claims, because it does no harm if its put fails.
@@ -224,7 +224,7 @@ function fits({ measured }: VolumeRoom, { bytes, isRepair, isOptional }: Need): 
 }
 
 /** Whether so many claims have ended that the measurement is outdated. Some of them may have written nothing. */
-function isOverclaimed({ measured }: VolumeRoom): boolean {
+function isOverclaimed({ measured }: VolumeSpace): boolean {
   if (measured === undefined) return false;
   const { usage, claimed, ended } = measured;
   return claimed.ended - ended > Math.max(0, usage.freeBytes - clientReserveOf(usage)) / 4;

@@ -35,15 +35,15 @@ class WriteBacklog {
    * Waits until a full backlog has room. Resolves with false if the request moves on first, or at once if the backlog
    * has not changed for so long that the volume must be hung.
    */
-  async waitForRoom({ clock, movedOn }: BackloggedWrite): Promise<boolean> {
+  async waitForCapacity({ clock, movedOn }: BackloggedWrite): Promise<boolean> {
     if (clock.monotonicMs() - this.#changedAtMs >= volumeTimeoutMs) return false;
     const { promise, resolve } = Promise.withResolvers<boolean>();
     const wake = () => resolve(true);
     this.#waiting.add(wake);
     void movedOn.then(() => resolve(false));
-    const hasRoom = await promise;
+    const hasCapacity = await promise;
     this.#waiting.delete(wake);
-    return hasRoom;
+    return hasCapacity;
   }
 
   /** Adds a running write to the backlog when its request moves on. Call the returned function when the write ends. */

@@ -178,7 +178,7 @@ async function writeCopy(context: WriteContext, block: SealedBlock, copy: CopyRe
   const backlog = backlogOf(volume);
   const write = { clock: context.clock, movedOn };
   const isSkipped = skipped?.has(id) && !(await skipped.areNeeded());
-  if (isSkipped || (backlog.isFull && !(await backlog.waitForRoom(write))))
+  if (isSkipped || (backlog.isFull && !(await backlog.waitForCapacity(write))))
     return { kind: 'failed', volume: id, error: new CopysetError('busy', `volume ${id} is stuck`) };
   registered.pendingWrites += 1;
   registered.pendingWriteBytes += block.payloadBytes;

@@ -193,15 +193,15 @@ export class FramedSocket {
 
   #takeBatch(): { readonly batch: Uint8Array[]; readonly completeFrames: number } {
     const batch: Uint8Array[] = [];
-    let [roomBytes, completeFrames] = [maxBatchBytes, 0];
+    let [remainingBytes, completeFrames] = [maxBatchBytes, 0];
     for (const outgoing of this.#unsent) {
       const { pieces } = outgoing;
-      while (roomBytes > 0 && pieces.length > 0) {
+      while (remainingBytes > 0 && pieces.length > 0) {
         outgoing.hasBegun = true;
         const piece = pieces.pop() as Uint8Array;
-        if (piece.byteLength > roomBytes) pieces.push(piece.subarray(roomBytes));
-        batch.push(piece.byteLength > roomBytes ? piece.subarray(0, roomBytes) : piece);
-        roomBytes -= piece.byteLength;
+        if (piece.byteLength > remainingBytes) pieces.push(piece.subarray(remainingBytes));
+        batch.push(piece.byteLength > remainingBytes ? piece.subarray(0, remainingBytes) : piece);
+        remainingBytes -= piece.byteLength;
       }
       if (pieces.length > 0) break;
       completeFrames += 1;

@@ -33,7 +33,7 @@ import { BlockInventory } from '../replica/inventory.ts';
 import { Layouts } from '../replica/layouts.ts';
 import { QueueSummary } from '../replica/queue-summary.ts';
 import type { ReplicaState } from '../replica/readability.ts';
-import { Room } from '../replica/room.ts';
+import { SpaceGuard } from '../replica/room.ts';
 import type { ScrubContext } from '../replica/scrub.ts';
 import { VolumeRegistry } from '../replica/volume-registry.ts';
 import { RecentChecksums } from '../volume/read-block.ts';
@@ -131,7 +131,7 @@ export function assembleStorage(options: StorageOptions): Storage {
   const catalogShares = options.lastRoom && new CatalogShares(options.lastRoom, clock);
   const registry = new VolumeRegistry({ hasNodes });
   const layouts = new Layouts(kv);
-  const room = new Room({ registry, layouts, clock });
+  const spaceGuard = new SpaceGuard({ registry, layouts, clock });
   const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
   const checksums = new RecentChecksums();
   const coding = new CodingState(options.blockMemory);
@@ -165,7 +165,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     countRead,
     countLent: options.countLent,
     countFilled: options.countFilled,
-    room,
+    spaceGuard,
     memory,
     confirmations: newConfirmationLimit(),
     teamLimiter: new TeamLimiter(clock),
@@ -180,7 +180,17 @@ export function assembleStorage(options: StorageOptions): Storage {
     bucketDefaults: options.copiesSource === 'domains' ? followingDomains(options, registry) : options.bucketDefaults,
   };
   const inventory = new BlockInventory(registry, clock);
-  const repair = { kv, layouts, registry, read, room, clock, graceMs, inventory, queue: new QueueSummary(kv, clock) };
+  const repair = {
+    kv,
+    layouts,
+    registry,
+    read,
+    spaceGuard,
+    clock,
+    graceMs,
+    inventory,
+    queue: new QueueSummary(kv, clock),
+  };
   return {
     registry,
     layouts,

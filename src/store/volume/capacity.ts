@@ -13,8 +13,10 @@ export type CapacityOptions = {
   readonly measureEngine?: () => Promise<number>;
 };
 
-/** Removes the garbage of a volume. `makeRoom` resolves with true when it has removed some, and false if it cannot. */
-type Reclaimer = { readonly reclaimableBytes: number; makeRoom(): Promise<boolean> };
+/**
+ * Removes the garbage of a volume. `reclaimSpace` resolves with true when it has removed some, and false if it cannot.
+ */
+type Reclaimer = { readonly reclaimableBytes: number; reclaimSpace(): Promise<boolean> };
 
 /** How long the volume counts as full after the engine has rejected a write. A successful write ends this early. */
 const fullForMs = 60_000;
@@ -66,7 +68,7 @@ export class Capacity {
   async write<T>(bytes: number, work: () => Promise<T>): Promise<T> {
     const { where, clock } = this.#options;
     while (bytes > this.#leftUntilLimit()) {
-      if (!(await this.#reclaimer?.makeRoom()))
+      if (!(await this.#reclaimer?.reclaimSpace()))
         throw new CopysetError('disk.full', `${where} has reached its maximum size`);
     }
     if (bytes > this.#leftInEngine) await this.#measureEngine();

@@ -60,7 +60,7 @@ class GreedyClient {
     await Promise.all(Array.from({ length: writers }, () => this.#write(olds.pop()).catch(ignoreUnavailable)));
   }
 
-  async makeRoom(): Promise<void> {
+  async freeQuota(): Promise<void> {
     const victim = pickIfAny(this.#random, [...this.#stored]);
     if (victim === undefined) return;
     this.#stored.delete(victim);
@@ -210,7 +210,7 @@ export const quotaFaults: Record<string, Fault> = {
 
 async function keepPushing(client: GreedyClient, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
-    await client.makeRoom();
+    await client.freeQuota();
     await client.rush();
     await sleep(4_000);
   }

@@ -11,15 +11,15 @@ from s3torchconnector import S3Checkpoint
 
 
 class Preempted:
-    """Raises once, like a signal handler, when the file would grow beyond `room` bytes."""
+    """Raises once, like a signal handler, when the file would grow beyond `limit` bytes."""
 
-    def __init__(self, file, room):
-        self.file, self.room, self.flush = file, room, file.flush
+    def __init__(self, file, limit):
+        self.file, self.limit, self.flush = file, limit, file.flush
 
     def write(self, data):
-        self.room -= len(data)
-        if self.room < 0:
-            self.room = float("inf")
+        self.limit -= len(data)
+        if self.limit < 0:
+            self.limit = float("inf")
             raise InterruptedError
         return self.file.write(data)
 

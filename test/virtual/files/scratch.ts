@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { holdTime } from '../event-loop.ts';
 
 /** In a container, /dev/shm may be read-only, or so small that SQLite would fill it and change the run. */
-function hasRoom(folder: string): boolean {
+function hasSpace(folder: string): boolean {
   try {
     accessSync(folder, constants.W_OK);
     const { bavail, bsize } = statfsSync(folder);
@@ -18,7 +18,7 @@ function hasRoom(folder: string): boolean {
 
 /** Makes a real folder, in memory if possible. It is removed when the simulation ends, even by SIGKILL. */
 export function makeScratchFolder(): string {
-  const folder = mkdtempSync(join(hasRoom('/dev/shm') ? '/dev/shm' : tmpdir(), 'copyset-virtual-'));
+  const folder = mkdtempSync(join(hasSpace('/dev/shm') ? '/dev/shm' : tmpdir(), 'copyset-virtual-'));
   // Real work is allowed only while the time stands still.
   const release = holdTime();
   // The shell's input ends with this process.

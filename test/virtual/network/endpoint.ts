@@ -45,7 +45,7 @@ export class Endpoint {
     this.#transmit();
   }
 
-  get room(): number {
+  get availableBytes(): number {
     return Math.max(0, bufferBytes - this.#unsent.length);
   }
 

@@ -58,7 +58,7 @@ export class Handle {
       return;
     }
     this.activeAtMs = nowMs();
-    endpoint.send(Buffer.from(this.#writing.take(endpoint.room)));
+    endpoint.send(Buffer.from(this.#writing.take(endpoint.availableBytes)));
     if (this.#writing.length === 0) this.#endWrite();
   }
 
@@ -70,7 +70,7 @@ export class Handle {
   }
 
   get #canWrite(): boolean {
-    return this.#onWritten !== undefined && this.endpoint.room > 0;
+    return this.#onWritten !== undefined && this.endpoint.availableBytes > 0;
   }
 
   get #canRead(): boolean {

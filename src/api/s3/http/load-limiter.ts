@@ -33,7 +33,7 @@ const recheckMs = 20;
 
 export class LoadLimiter {
   readonly #options: LoadOptions;
-  readonly #queue = new TeamQueue((team) => this.#hasRoomFor(team));
+  readonly #queue = new TeamQueue((team) => this.#hasCapacityFor(team));
   #cancelRecheck: (() => void) | undefined;
   #done = 0;
   #windowSinceMs = 0;
@@ -69,7 +69,7 @@ export class LoadLimiter {
     });
   }
 
-  #hasRoomFor(team: string): boolean {
+  #hasCapacityFor(team: string): boolean {
     const { limits, waiting } = this.#options;
     const queue = this.#queue;
     if (queue.held < limits.minConcurrentRequests) return true;

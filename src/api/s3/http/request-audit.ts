@@ -68,7 +68,7 @@ export class RequestAudit implements ObjectAudit {
   begin(): Promise<void> | undefined {
     if (this.#begun !== undefined) return undefined;
     const admit = () => {
-      this.#begun = this.#room();
+      this.#begun = this.#queue();
     };
     this.#admitted ??= this.awaitRoom()?.then(admit);
     if (this.#admitted === undefined) admit();
@@ -83,22 +83,22 @@ export class RequestAudit implements ObjectAudit {
   };
 
   awaitRoom(): Promise<void> | undefined {
-    const room = this.#room();
-    const waiting = room && this.#audit.log.awaitRoom(room, this.#request);
+    const queue = this.#queue();
+    const waiting = queue && this.#audit.log.awaitRoom(queue, this.#request);
     if (waiting !== undefined) this.#request.onWait();
     return waiting;
   }
 
   add(object: ObjectResult, { wasTried }: { readonly wasTried: boolean }): void {
-    const room = this.#room();
-    if (room === undefined && object.code === undefined) return;
+    const queue = this.#queue();
+    if (queue === undefined && object.code === undefined) return;
     this.#ofObjects ??= this.#request.record();
     const { key, action, versionId, code, reason } = object;
     const whole = entryOf({ ...this.#ofObjects, action, code });
     const own = { ...whole, resource: `${whole.resource}/${key}`, version_id: versionId, reason };
     const entry = wasTried && !object.isLocked ? this.#unlessCutOff(own) : own;
     if (entry.result !== 'refused') {
-      if (wasTried && room !== undefined) this.#audit.log.change(room, entry);
+      if (wasTried && queue !== undefined) this.#audit.log.change(queue, entry);
     } else if (++this.#refusals <= maxRefusalLines) {
       this.#audit.log.note(entry, this.#request.outcome.team);
     } else {
@@ -125,15 +125,15 @@ export class RequestAudit implements ObjectAudit {
     return entry.result === 'refused' && isCutOff ? { ...entry, result: 'failed' } : entry;
   }
 
-  #room(): AuditRoom | undefined {
-    return roomOf(this.#request.method, this.#request.outcome, this.#audit);
+  #queue(): AuditRoom | undefined {
+    return queueOf(this.#request.method, this.#request.outcome, this.#audit);
   }
 }
 
 /** Records a request that has not begun a change: a refusal, a failed attempt, or the renewal or release of a lock. */
 export function noteRequest(audit: S3Audit, record: RequestRecord): void {
   if (record.isAudited === true || needsNoLine(record)) return;
-  const isChange = roomOf(record.method, record, audit) !== undefined;
+  const isChange = queueOf(record.method, record, audit) !== undefined;
   if (record.code === undefined && (!isChange || record.objects !== undefined)) return;
   const entry = entryOf(record);
   const team = record.team === anonymousTeam ? undefined : record.team;
@@ -146,7 +146,7 @@ function needsNoLine({ forwardedTo, code }: RequestRecord): boolean {
 }
 
 /** Returns undefined unless the request is a change that must be audited. */
-function roomOf(
+function queueOf(
   method: string,
   { operation, action, access, team = anonymousTeam }: Pick<Outcome, 'operation' | 'action' | 'access' | 'team'>,
   { includesWrites }: S3Audit,

@@ -31,7 +31,7 @@ import {
 } from './import-job.ts';
 import { versionEntry } from './import-record.ts';
 import { LastFiles } from './last-files.ts';
-import { makeRoom, quotaHint } from './make-room.ts';
+import { freeQuota, quotaHint } from './make-room.ts';
 import { withoutDeleted } from './plan-object.ts';
 import { joinByName, type ListingFile } from './sorted-listing.ts';
 
@@ -60,7 +60,7 @@ export async function importObjects(given: ImportJob, listing: ListingFile): Pro
     progress.expect({ bytes: bytesOf(object.versions) });
     lastFiles.noteListed(object);
   });
-  if (cache) await makeRoom({ ...job, cache }, listing, lastFiles);
+  if (cache) await freeQuota({ ...job, cache }, listing, lastFiles);
   for await (const object of job.options.delete ? listBoth(job, listing) : []) {
     if (object.versions.length === 0) lastFiles.noteListed(object);
     if (isMark(object.name) && currentOf(object.existing) !== undefined) marks.add(object.name);
@@ -276,7 +276,7 @@ async function copyMissing(
     const copy = { source, name, version, target: path, origin, condition, lock, encrypted, isCache, onSecondRead };
     const copied = await store(job, copy).catch(async (error: unknown) => {
       if (!cache || !isCopysetError(error) || error.details.s3 !== 'QuotaExceeded') throw error;
-      // `makeRoom` could not see the quota. The old copy goes only if that leaves enough room for the new one.
+      // `freeQuota` could not see the quota. The old copy goes only if that leaves enough room for the new one.
       const [old] = held;
       if (!old?.origin || old.bytes < version.bytes) throw withHint(error, quotaHint);
       await transfer.client.delete(path, { ifMatch: old.etag });

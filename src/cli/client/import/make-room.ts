@@ -25,7 +25,11 @@ type Outdated = { readonly name: string; readonly etag: string; readonly bytes: 
 export const quotaHint = 'raise the quota with `copyset bucket quota`, or remove a prefix with `copyset rm -r`';
 const maxUploads = 10_000;
 
-export async function makeRoom(job: ImportJob & { readonly cache: Cache }, listing: ListingFile, lastFiles: LastFiles) {
+export async function freeQuota(
+  job: ImportJob & { readonly cache: Cache },
+  listing: ListingFile,
+  lastFiles: LastFiles,
+) {
   if (job.targetState === 'missing') return;
   if (!job.options.dryRun)
     await abortUploads(job, listing).catch((error: unknown) => {
@@ -39,8 +43,8 @@ export async function makeRoom(job: ImportJob & { readonly cache: Cache }, listi
     throw withHint(new CopysetError('disk.full', `${problem}, so no object was changed`), quotaHint);
   }
   await deleteGone(job, deletions, lastFiles);
-  const hasRoom = growthBytes + temporaryBytes(outdated, boundsOf(job).atOnce) <= freeBytes;
-  if (hasRoom || growthBytes > freeBytes || job.options.dryRun || job.progress.failed > 0) return;
+  const hasSpace = growthBytes + temporaryBytes(outdated, boundsOf(job).atOnce) <= freeBytes;
+  if (hasSpace || growthBytes > freeBytes || job.options.dryRun || job.progress.failed > 0) return;
   job.progress.note('The quota has no room for both the old and the new objects, so the old ones are deleted first.');
   for (const { name } of outdated) await lastFiles.removeAround(name);
   await eachBounded(outdated, boundsOf(job), async ({ name, etag }) => {

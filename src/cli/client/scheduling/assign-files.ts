@@ -12,7 +12,6 @@
  * reason is that some worker always has room, so the one with the most room exceeds its share by less than one file.
  * The result depends only on the input.
  */
-
 import type { BytesByName, LocatedObject } from '../../../contracts/admin/locality-service.ts';
 
 export type File = Pick<LocatedObject, 'key' | 'bytes' | 'nodes' | 'zones'>;
@@ -36,7 +35,7 @@ type Shard = { readonly worker: Worker; readonly share: number; load: number };
 /** An empty file costs one byte, so that a data set of empty files is balanced too. */
 type Item = { readonly file: File; readonly cost: number; shard: Shard | undefined };
 
-const roomOf = ({ share, load }: Shard) => share - load;
+const spareCapacityOf = ({ share, load }: Shard) => share - load;
 const fillOf = ({ share, load }: Shard) => load / share;
 
 /** Returns the files of each worker, in the order of `workers` and of `files`. Names and keys must be unique. */
@@ -108,7 +107,7 @@ function moveFiles(
   const offers = new Map(fuller.map((shard) => [shard, receivers.sortByLocality(byShard.get(shard) ?? [])]));
   const urgencyOf = (shard: Shard) => (offers.get(shard)?.length ? fillOf(shard) : 0);
   const donors = new Ranking(fuller, urgencyOf);
-  for (let donor = donors.top(); urgencyOf(donor) > fromAbove && receivers.haveRoom(); donor = donors.top()) {
+  for (let donor = donors.top(); urgencyOf(donor) > fromAbove && receivers.haveCapacity(); donor = donors.top()) {
     const item = offers.get(donor)?.pop() as Item;
     const receiver = receivers.choose(item);
     if ((receiver.load + item.cost) / receiver.share < fillOf(donor)) move(item, receiver);
@@ -125,15 +124,15 @@ class Receivers {
     const rankBy = (level: 'node' | 'zone') => {
       const groups = new Map<string | undefined, Shard[]>();
       for (const shard of shards) groups.getOrInsertComputed(shard.worker[level], () => []).push(shard);
-      return new Map([...groups].map(([name, members]) => [name, new Ranking(members, roomOf)]));
+      return new Map([...groups].map(([name, members]) => [name, new Ranking(members, spareCapacityOf)]));
     };
-    this.#all = new Ranking(shards, roomOf);
+    this.#all = new Ranking(shards, spareCapacityOf);
     this.#byNode = rankBy('node');
     this.#byZone = rankBy('zone');
   }
 
-  haveRoom(): boolean {
-    return roomOf(this.#all.top()) > 0;
+  haveCapacity(): boolean {
+    return spareCapacityOf(this.#all.top()) > 0;
   }
 
   choose({ file, cost }: Item): Shard {
@@ -164,7 +163,7 @@ function nearest(
   let bestBytes = 0;
   for (const [name, bytes] of Object.entries(held)) {
     const shard = bytes < bestBytes ? undefined : rankings.get(name)?.top();
-    if (shard === undefined || roomOf(shard) < cost) continue;
+    if (shard === undefined || spareCapacityOf(shard) < cost) continue;
     if (best === undefined || bytes > bestBytes || fillOf(shard) < fillOf(best)) {
       best = shard;
       bestBytes = bytes;

@@ -62,10 +62,10 @@ export class LogKeeper {
     const { registry, isOnlyNode } = this.#options;
     const volumes = registry.all().map(({ entry }) => entry);
     const elsewhere = isOnlyNode() ? volumes.filter(({ path }) => this.#isElsewhere.get(path)) : [];
-    const withRoom = elsewhere.filter(({ id }) => registry.get(id)?.isFull !== true);
+    const notFull = elsewhere.filter(({ id }) => registry.get(id)?.isFull !== true);
     // A move interrupts the log, so it does not return to an older disk that has room again.
-    const present = withRoom.filter(({ id }) => id === this.#target?.volume);
-    return [present, withRoom, elsewhere, volumes].map(chooseDiskHolders).find(({ length }) => length > 0) ?? [];
+    const present = notFull.filter(({ id }) => id === this.#target?.volume);
+    return [present, notFull, elsewhere, volumes].map(chooseDiskHolders).find(({ length }) => length > 0) ?? [];
   }
 
   /** Whether this volume has every commit that the site has acknowledged. Other nodes do not wait for its log. */

@@ -86,7 +86,7 @@ export async function deleteRepository(writer: Writer, place: RepositoryPlace, e
   };
   const removeUnmarked = async (error: unknown) => {
     if (isHubError(error, 'RepoNotFound')) return;
-    if (!isCopysetError(error, 'format.damaged') && !lacksRoom(error)) throw error;
+    if (!isCopysetError(error, 'format.damaged') && !lacksSpace(error)) throw error;
     // The document goes last. Until then nobody can create the repository anew, and the deletion can be repeated.
     await deleteBelow(bucket, repositoryPrefix(place), repositoryKey(place));
     await bucket.store.delete(bucket.name, repositoryKey(place), bucket.options);
@@ -117,7 +117,7 @@ async function discard(
   };
   await writer.require('s3:PutObject', repositoryKey(place));
   await mark(writer, place, chooseAllowed).catch(async (error: unknown) => {
-    if (!lacksRoom(error)) throw error;
+    if (!lacksSpace(error)) throw error;
     const before = await readAgain(writer.bucket, place);
     const ids = await chooseAllowed(before);
     if ((await readAgain(writer.bucket, place)).etag !== before.etag) throw tooManyChanges(place);
@@ -132,7 +132,7 @@ async function requireDiscard(writer: Writer, place: RepositoryPlace, id: string
 }
 
 /** A full bucket has no room for the entries, and its users prune to make room. The document has a limit, too. */
-function lacksRoom(error: unknown): boolean {
+function lacksSpace(error: unknown): boolean {
   return isQuotaError(error) || isHubError(error, 'TooLarge');
 }
 

@@ -14,7 +14,7 @@ export type MirrorContext = {
   readonly clock: Clock;
   readonly audit: AuditLog;
   /** Rejects with `disk.full` if a fetch would take the space that is kept for uploads. */
-  readonly requireRoom: (options: CallOptions) => Promise<void>;
+  readonly requireFreeSpace: (options: CallOptions) => Promise<void>;
   /** Names this process as the holder of a lock. */
   readonly holder: string;
   /**

@@ -24,7 +24,7 @@ type MirrorOptions = UpstreamOptions & {
   readonly store: ObjectStore;
   readonly log: Log;
   readonly audit: MirrorContext['audit'];
-  readonly requireRoom: MirrorContext['requireRoom'];
+  readonly requireFreeSpace: MirrorContext['requireFreeSpace'];
 };
 
 export class Mirror {
@@ -39,7 +39,7 @@ export class Mirror {
   readonly #stopping = new AbortController();
 
   constructor(options: MirrorOptions) {
-    const { settings, clock, random, audit, requireRoom } = options;
+    const { settings, clock, random, audit, requireFreeSpace } = options;
     this.settings = settings;
     this.#options = options;
     const localNamespaces = new LocalNamespaces(clock);
@@ -52,7 +52,7 @@ export class Mirror {
       clock,
       audit,
       holder,
-      requireRoom,
+      requireFreeSpace,
       localNamespaces,
       upstream: this.#upstream,
       run: this.#run.bind(this),

@@ -54,7 +54,7 @@ export async function storeFile(context: MirrorContext, bucket: HubBucket, task:
   if (await isStored(bucket, task)) return;
   try {
     if (!(await copyEqualFile(bucket, task))) {
-      await context.requireRoom(bucket.options);
+      await context.requireFreeSpace(bucket.options);
       await task.confirmPlace();
       await (task.file.size <= maxSmallBytes ? fetchWhole : fetchInParts)(context, bucket, task);
     }
@@ -232,7 +232,7 @@ async function storeParts(
       const isDue = bytes === end || (storedBytes === 0 && bytes >= earlyBytes && bytes < partBytes);
       if (!isDue || bytes <= storedBytes) continue;
       const number = starts.length;
-      await context.requireRoom(options);
+      await context.requireFreeSpace(options);
       const call = { ...options, isInternal: true, place: { offset, fileBytes: file.size, sections } };
       const { etag } = await store.putPart(upload, number, bodyOf(part.subarray(0, bytes - offset)), call);
       parts[number - 1] = { number, etag };

@@ -18,7 +18,7 @@ import { hubError } from '../errors.ts';
 import { ignoredPaths } from '../git-ignore.ts';
 import { type Repository, readBytes } from '../hub-bucket.ts';
 import { fileAt } from '../lookup.ts';
-import { requireRoom } from '../quota.ts';
+import { requireQuota } from '../quota.ts';
 import { jsonReply } from '../replies.ts';
 import { parseJson, readJson } from '../request-body.ts';
 import { bodyBytes, readLines } from '../request-lines.ts';
@@ -62,7 +62,7 @@ async function preupload(call: HubCall): Promise<Reply> {
   const storedSizes = new Set<number>();
   await mapInSteps(head?.files ?? [], ({ size }) => storedSizes.add(size));
   const sent = files.filter((file) => !describe(file).shouldIgnore && !storedSizes.has(file.size));
-  await requireRoom(call.bucket, sent);
+  await requireQuota(call.bucket, sent);
   return jsonReply({ files: files.map(describe) });
 }
 

@@ -46,7 +46,7 @@ export type LinkOptions = Omit<LinkDependencies, 'onProgress' | 'onSaved' | 'can
 
 const retryPauseMs = 1_000;
 /** Garbage collection gets this long to make room, for example by deleting announced parts, before the link stops. */
-const waitForRoomMs = 60_000;
+const waitForSpaceMs = 60_000;
 /** A busy link reports at most this often, because each report is a commit in both sites. */
 const minReportPauseMs = 50;
 
@@ -137,8 +137,8 @@ export class Link {
     const nowMs = context.clock.monotonicMs();
     if (this.#failures === 0) this.#failsSinceMs = nowMs;
     this.#failures += 1;
-    const needsRoom = error.details.obstacle === 'volume.reserve' && !isStandby(bucket);
-    const mayPass = needsRoom && nowMs - this.#failsSinceMs < waitForRoomMs;
+    const needsSpace = error.details.obstacle === 'volume.reserve' && !isStandby(bucket);
+    const mayPass = needsSpace && nowMs - this.#failsSinceMs < waitForSpaceMs;
     if (error.code === 'site.refused') this.#problem = problemOf(error);
     else if (this.#failures > 1 && !mayPass) {
       const cause = `${error.message}; ${error.hint}`;

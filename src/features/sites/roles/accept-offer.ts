@@ -50,7 +50,7 @@ export async function acceptOffer(deps: SiteParts, offer: Offer, options: CallOp
   const placeholder = await findPlaceholder(kv, name, options);
   if (placeholder !== undefined && onlyChecks === true) {
     if (await keepsPlaceholder(deps, offer, options)) throw nameTaken(name, self.name);
-    return await requireRoom(deps, self, options);
+    return await requireBelowBucketLimit(deps, self, options);
   }
   if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
   const created = await copyOf(deps, offered, placeholder, options);
@@ -63,7 +63,7 @@ export async function acceptOffer(deps: SiteParts, offer: Offer, options: CallOp
     if (own.id !== id) throw nameTaken(name, self.name);
     const isWelcome = isKnown || force === true || (own.sites !== undefined && takesBack(roles, own.sites));
     if (!isWelcome && !(await isEmpty(kv, own, options))) throw independentCopy(name, self.name);
-    if (!isKnown && onlyChecks === true) await requireRoom(deps, self, options);
+    if (!isKnown && onlyChecks === true) await requireBelowBucketLimit(deps, self, options);
     if (isKnown || onlyChecks === true) return { commit: {}, value: own };
     const value = { ...own, ...sharedSettings(offered), sites };
     const stale = sitesOf(roles).flatMap((site) => [
@@ -111,7 +111,11 @@ async function keepsPlaceholder(deps: SiteParts, { bucket, self, from }: Offer, 
   return (await deps.readGroup(options))?.partner === from;
 }
 
-export async function requireRoom({ context, limits }: SiteParts, { name }: Peer, options: CallOptions): Promise<void> {
+export async function requireBelowBucketLimit(
+  { context, limits }: SiteParts,
+  { name }: Peer,
+  options: CallOptions,
+): Promise<void> {
   if ((await context.buckets.where(isReplicated, options)).length < limits.maxBuckets) return;
   const hint = 'use prefixes of fewer buckets, or end a replication with `copyset bucket replicate BUCKET --stop`';
   const problem = `Site ${name} has ${counted(limits.maxBuckets, 'replicated bucket')}, which is the limit`;

@@ -18,7 +18,7 @@ import { offerBucket } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import type { ForcedOptions, RoleChange } from '../replication.ts';
-import { requireRoom } from './accept-offer.ts';
+import { requireBelowBucketLimit } from './accept-offer.ts';
 import { withCurrentRoles } from './agree.ts';
 import { catchUpWith } from './catch-up.ts';
 import { requireSites } from './enable-object-lock.ts';
@@ -59,7 +59,7 @@ export async function trySetRoles(
   const lossesOf = ({ name, sites: own }: BucketRecord, next: BucketSites) =>
     guaranteesLost(name, own && { ...own, replicas: own.replicas.filter((site) => isMember(group, site)) }, next);
   const planned = plan(record);
-  if (!isReplicated(record)) await requireRoom(deps, group.self, options);
+  if (!isReplicated(record)) await requireBelowBucketLimit(deps, group.self, options);
   const added = planned.replicas.filter((site) => record.sites?.replicas.includes(site) !== true);
   // Existing replicas get the offer too, in case an earlier call was interrupted. They need not be reachable, unless
   // the change turns on `readsLatest`: a replica that missed that would go on serving stale reads.

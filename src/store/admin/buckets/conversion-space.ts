@@ -26,7 +26,7 @@ type FileSystem = {
   readonly volume: VolumeId;
   readonly liveBytes: number;
   /** The free space without the clients' reserve. */
-  readonly roomBytes: number;
+  readonly spareBytes: number;
   readonly freeBytes: number;
   /** The bytes that the file system gets of each byte in a class. */
   readonly shareOf: (classId: number) => number;
@@ -42,13 +42,17 @@ export async function whyOverfilled(
   preview: ClassLayout,
   call: CallOptions,
 ): Promise<string | undefined> {
-  const lack = await findLack(storage, { id: bucket.id, preview, roomOf: ({ roomBytes }) => roomBytes }, call);
+  const lack = await findLack(
+    storage,
+    { id: bucket.id, preview, availableBytesOf: ({ spareBytes }) => spareBytes },
+    call,
+  );
   if (lack === undefined) return undefined;
   const { fileSystem, ownBytes, otherBytes } = lack;
   const ofOthers = otherBytes === 0 ? '' : ` Other conversions need ${printMebibytes(otherBytes)} of that.`;
   return (
     `Bucket ${bucket.name} would not fit: it needs ${printMebibytes(ownBytes)} more on the disk of volume ` +
-    `${fileSystem.volume}, which can spare ${printMebibytes(fileSystem.roomBytes)}.${ofOthers} ` +
+    `${fileSystem.volume}, which can spare ${printMebibytes(fileSystem.spareBytes)}.${ofOthers} ` +
     'The conversion would wait until you add volumes or delete objects.'
   );
 }
@@ -60,35 +64,38 @@ export async function staysHalfEmpty(
   preview: ClassLayout,
   call: CallOptions,
 ): Promise<boolean> {
-  const roomOf = ({ roomBytes, freeBytes, liveBytes }: FileSystem) => Math.min(roomBytes, (freeBytes - liveBytes) / 2);
-  return (await findLack(storage, { id, preview, roomOf }, call)) === undefined;
+  const availableBytesOf = ({ spareBytes, freeBytes, liveBytes }: FileSystem) =>
+    Math.min(spareBytes, (freeBytes - liveBytes) / 2);
+  return (await findLack(storage, { id, preview, availableBytesOf }, call)) === undefined;
 }
 
 type SpaceQuestion = {
   readonly id: BucketId;
   readonly preview: ClassLayout;
   /** The bytes that conversions may add to a file system. */
-  readonly roomOf: (fileSystem: FileSystem) => number;
+  readonly availableBytesOf: (fileSystem: FileSystem) => number;
 };
 
 /** The conversions that are running count too. The result is an estimate, because equal blocks are stored only once. */
-async function findLack(storage: Storage, { id, preview, roomOf }: SpaceQuestion, call: CallOptions) {
+async function findLack(storage: Storage, { id, preview, availableBytesOf }: SpaceQuestion, call: CallOptions) {
   const known = await storage.layouts.refreshAll(call);
   const classId = known.find((layout) => printClass(layout) === printClass(preview))?.classId ?? newClassId;
   const layouts = new Map(known.map((layout) => [layout.classId, layout])).set(newClassId, preview);
   const others = (await runningConversions(storage, call)).filter((other) => other.id !== id);
   const fileSystems = await measureFileSystems(storage, layouts, call);
   const liveBytes = fileSystems.reduce((sum, each) => sum + each.liveBytes, 0);
-  const hasRoomForAnything = (each: FileSystem) =>
-    liveBytes * others.reduce((sum, other) => sum + each.shareOf(other.classId), each.shareOf(classId)) <= roomOf(each);
-  const doubtful = fileSystems.filter((each) => !hasRoomForAnything(each));
+  const fitsAnything = (each: FileSystem) =>
+    liveBytes * others.reduce((sum, other) => sum + each.shareOf(other.classId), each.shareOf(classId)) <=
+    availableBytesOf(each);
+  const doubtful = fileSystems.filter((each) => !fitsAnything(each));
   if (doubtful.length === 0) return undefined;
   const own = await countBacklog(storage, { id, classId }, call);
   const backlogs = await Array.fromAsync(others, (other) => countBacklog(storage, other, call));
   for (const fileSystem of doubtful) {
     const ownBytes = peakBytes(own, fileSystem);
     const otherBytes = backlogs.reduce((sum, backlog) => sum + peakBytes(backlog, fileSystem), 0);
-    if (ownBytes > 0 && ownBytes + otherBytes > roomOf(fileSystem)) return { fileSystem, ownBytes, otherBytes };
+    if (ownBytes > 0 && ownBytes + otherBytes > availableBytesOf(fileSystem))
+      return { fileSystem, ownBytes, otherBytes };
   }
   return undefined;
 }
@@ -138,7 +145,7 @@ async function measureFileSystems(
   return [...Map.groupBy(answers.flat(), diskOf).values()].map((sharing) => ({
     volume: sharing[0]?.id as VolumeId,
     liveBytes: sharing.reduce((sum, { liveBytes }) => sum + liveBytes, 0),
-    roomBytes: Math.max(0, Math.min(...sharing.map((usage) => usage.freeBytes - clientReserveOf(usage)))),
+    spareBytes: Math.max(0, Math.min(...sharing.map((usage) => usage.freeBytes - clientReserveOf(usage)))),
     freeBytes: Math.min(...sharing.map(({ freeBytes }) => freeBytes)),
     shareOf: (classId) => {
       const held = sharing.reduce((sum, { id }) => sum + (slots.get(classId)?.get(id) ?? 0), 0);

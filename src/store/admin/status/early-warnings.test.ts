@@ -57,8 +57,8 @@ test('the forecast follows the growth of the last week, without garbage', () =>
     // Each of the six volumes gets half of the blocks.
     expect(await daysLeft({ freeBytes: 1_000_000 })).toBeCloseTo(20, 0);
     expect(await daysLeft({ freeBytes: 1_000_000, device: 'shared' })).toBeCloseTo(20 / 6, 1);
-    const roomy = await warningsOf(site, { freeBytes: 1_000_000 });
-    expect([roomy.warnings, Math.round((roomy.forecast?.bytesPerDay ?? 0) / 10_000)]).toEqual([[], 30]);
+    const ample = await warningsOf(site, { freeBytes: 1_000_000 });
+    expect([ample.warnings, Math.round((ample.forecast?.bytesPerDay ?? 0) / 10_000)]).toEqual([[], 30]);
     expect((await warningsOf(site, { freeBytes: 480_000 })).warnings).toEqual([
       expect.stringMatching(/volume v\d is full within 10 days/),
     ]);

@@ -33,7 +33,7 @@ export function ownReport(deps: ServiceParts): NodeReport {
     ...(cluster && { addresses: machineAddresses(), copiedVolumes: cluster.copiedVolumes }),
     catalogAddresses: cluster?.catalogAddresses,
     isPostgresFull: deps.catalog.readOnlyIssue() === fullPostgres,
-    shortages: storage.repair.room.shortages,
+    shortages: storage.repair.spaceGuard.shortages,
     repairedBlocks: storage.repaired.blocks,
     unreadable: storage.unreadable.own.values().take(maxReportedBlocks).toArray(),
   };

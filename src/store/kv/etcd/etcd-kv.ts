@@ -45,7 +45,7 @@ import { LogSize } from './log-size.ts';
 import { isFarBehind, readOldChanges } from './old-changes.ts';
 import { readRange } from './read-range.ts';
 import { Reserve } from './reserve.ts';
-import { compactionPauseMs, lastRoomIn, readSpace, type SpaceUsage } from './space.ts';
+import { compactionPauseMs, readSpace, type SpaceUsage, scarceBytesIn } from './space.ts';
 import type { ManagedCluster } from './survey.ts';
 import {
   cutLog,
@@ -284,7 +284,7 @@ export class EtcdKv implements Kv {
   }
 
   lastRoom(): number | undefined {
-    return lastRoomIn(this.#reserve.usage);
+    return scarceBytesIn(this.#reserve.usage);
   }
 
   /** Returns the space usage of the fullest etcd member, or undefined if no member reports its usage. */

@@ -9,13 +9,13 @@ import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { Commit } from '../kv.ts';
 import { isAcceptedWhenFull } from '../limits.ts';
-import { roomIn, type SpaceUsage } from './space.ts';
+import { availableBytesIn, type SpaceUsage } from './space.ts';
 
 /** When the catalog is full, a commit that deletes keys may still put this many bytes. */
 const maxPutBytesWhenFull = 4096;
 /** etcd writes to its file every 100 ms, and its metrics show a commit only then. */
 const metricsLagMs = 150;
-const measureEveryMs = { roomy: 60_000, tight: 2_000 };
+const measureEveryMs = { ample: 60_000, tight: 2_000 };
 
 export class Reserve {
   readonly #read: (options: CallOptions) => Promise<SpaceUsage | undefined>;
@@ -57,12 +57,12 @@ export class Reserve {
   observe(measured: SpaceUsage | undefined): void {
     const usage = measured ?? this.#usage;
     this.#usage = usage;
-    const room = usage === undefined ? Number.POSITIVE_INFINITY : roomIn(usage);
-    this.#isFull = room <= 0;
+    const availableBytes = usage === undefined ? Number.POSITIVE_INFINITY : availableBytesIn(usage);
+    this.#isFull = availableBytes <= 0;
     // Records need more space than their bytes, and other clients write too.
-    this.#allowedBytes = room / 4;
-    const isRoomy = usage !== undefined && 2 * room > usage.quotaBytes;
-    this.#nextMeasurementMs = this.#clock.monotonicMs() + measureEveryMs[isRoomy ? 'roomy' : 'tight'];
+    this.#allowedBytes = availableBytes / 4;
+    const isAmple = usage !== undefined && 2 * availableBytes > usage.quotaBytes;
+    this.#nextMeasurementMs = this.#clock.monotonicMs() + measureEveryMs[isAmple ? 'ample' : 'tight'];
   }
 
   stop(): void {

@@ -26,7 +26,7 @@ export type SpaceUsage = {
 const fullAt = { used: 0.9, file: 0.95 };
 
 /** Returns the bytes that ordinary commits may still use. The catalog is full unless this is positive. */
-export function roomIn({ usedBytes, fileBytes, quotaBytes }: SpaceUsage): number {
+export function availableBytesIn({ usedBytes, fileBytes, quotaBytes }: SpaceUsage): number {
   return Math.min(fullAt.used * quotaBytes - usedBytes, fullAt.file * quotaBytes - fileBytes);
 }
 
@@ -34,10 +34,10 @@ export function roomIn({ usedBytes, fileBytes, quotaBytes }: SpaceUsage): number
 export const warnAt = 0.8;
 
 /** Returns the bytes that are left for records if the catalog is nearly full, but not yet full. */
-export function lastRoomIn(usage: SpaceUsage | undefined): number | undefined {
+export function scarceBytesIn(usage: SpaceUsage | undefined): number | undefined {
   if (usage === undefined || usage.usedBytes < warnAt * usage.quotaBytes) return undefined;
-  const room = fullAt.used * usage.quotaBytes - usage.usedBytes;
-  return room > 0 ? room : undefined;
+  const availableBytes = fullAt.used * usage.quotaBytes - usage.usedBytes;
+  return availableBytes > 0 ? availableBytes : undefined;
 }
 
 /** etcd compacts 1,000 records at a time, with pauses of 10 ms. */
@@ -50,7 +50,7 @@ const quicklyCompactedBytes = 256 * MiB;
  */
 export function compactionPauseMs(usage: SpaceUsage | undefined): number {
   if (usage === undefined || usage.usedBytes <= quicklyCompactedBytes) return 0;
-  const isTight = roomIn(usage) < usage.quotaBytes / 4;
+  const isTight = availableBytesIn(usage) < usage.quotaBytes / 4;
   return ((isTight ? 1 : 8) * usage.usedBytes) / compactedBytesPerMs;
 }
 

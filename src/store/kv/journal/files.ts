@@ -179,6 +179,6 @@ export async function dropReserve(disk: Disk): Promise<void> {
 }
 
 /** Whether the disk has room for a reserve of this size, which requires twice as much free space. */
-export async function hasRoomFor(disk: Disk, bytes: number, options: CallOptions = {}): Promise<boolean> {
+export async function hasSpaceFor(disk: Disk, bytes: number, options: CallOptions = {}): Promise<boolean> {
   return (await disk.space(options)).freeBytes >= 2 * bytes;
 }

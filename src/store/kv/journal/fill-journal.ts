@@ -12,7 +12,7 @@ import type { Entry } from '../kv.ts';
 import type { KvSnapshot, StagingKv } from '../staging.ts';
 import type { JournalSet, Point } from './core/history.ts';
 import {
-  hasRoomFor,
+  hasSpaceFor,
   type JournalPlace,
   logName,
   logNumbers,
@@ -128,7 +128,7 @@ export async function whileCopying(members: readonly Member[], wait: () => Promi
 /** Creates the reserve file if it is missing. Returns false if there is not enough disk space for it now. */
 export async function ensureReserve({ disk }: JournalPlace, bytes: number): Promise<boolean> {
   if ((await disk.stat(reserveName)) !== undefined) return true;
-  if (bytes === 0 || !(await hasRoomFor(disk, bytes))) return false;
+  if (bytes === 0 || !(await hasSpaceFor(disk, bytes))) return false;
   await makeReserve(disk, bytes);
   return true;
 }

@@ -422,12 +422,12 @@ export class Reserve {
 
   /** Creates the file if twice its size is free. */
   take(): void {
-    if (this.#isHeld || !this.#hasRoom()) return;
+    if (this.#isHeld || !this.#hasSpace()) return;
     onDisk(this.#path, () => fill(this.#path, this.#bytes));
     this.#isHeld = true;
   }
 
-  #hasRoom(): boolean {
+  #hasSpace(): boolean {
     const { bavail, bsize } = onDisk(this.#path, () => statfsSync(dirname(this.#path)));
     return bavail * bsize >= 2 * this.#bytes;
   }

@@ -10,7 +10,7 @@ import { answerOf } from './dependencies.ts';
 
 const pauseMs = 5_000;
 /** A member has room again below this fraction of the quota. */
-const roomBelow = 0.98;
+const clearAlarmBelow = 0.98;
 
 export function watchSpaceAlarm(node: ManagedNode): void {
   const { etcd } = connectMembers(node.stack, node)();
@@ -22,9 +22,9 @@ export function watchSpaceAlarm(node: ManagedNode): void {
     if (member.startedAtMs === undefined || disks.slow.some(({ client }) => client === self.client)) return;
     const status = await answerOf(etcd.status(self.client, call));
     if (status?.hasSpaceAlarm !== true) return;
-    if (status.fileBytes < roomBelow * quotaBytes) return await etcd.clearSpaceAlarms(self.client, call);
+    if (status.fileBytes < clearAlarmBelow * quotaBytes) return await etcd.clearSpaceAlarms(self.client, call);
     log.warn('etcd has reached its quota. This node tries to free space.', { usedBytes: status.usedBytes, quotaBytes });
-    if (hasJustTrimmed || status.usedBytes < roomBelow * quotaBytes) {
+    if (hasJustTrimmed || status.usedBytes < clearAlarmBelow * quotaBytes) {
       hasJustTrimmed = false;
       return await etcd.defragment(self.client, call);
     }

@@ -15,7 +15,7 @@ import type { Put, Revision } from '../../kv/kv.ts';
 import { findEarlierStore, prepareMigration, type Records } from '../catalog.ts';
 import {
   refuseOtherStore,
-  requireRoom,
+  requireFreeSpace,
   type SharedMigration,
   stillRunning,
   type WithSpace,
@@ -50,7 +50,7 @@ export async function convertCatalog(database: UncheckedDatabase, migration: Sha
   const store = database.hasBegun ? undefined : await findEarlierStore(database, migration);
   if (store !== undefined) refuseOtherStore(store.record, migration);
   const revision = database.hasBegun ? 0 : await refuseRunningProcesses(database, migration);
-  if (!database.hasBegun) await requireRoom(database, migration);
+  if (!database.hasBegun) await requireFreeSpace(database, migration);
   const begun = store && (await prepareMigration(database, store.record, migration));
   const mark = begun && { key: storeKey, value: storeCodec.encode(begun) };
   const total = begun?.migration && { total: begun.migration.total };

@@ -48,7 +48,7 @@ export async function* inWindow<T extends Releasable>(
   const window = new ReadWindow<T>(context, classId);
   try {
     for await (const part of parts) {
-      while (!window.hasRoomFor(part)) yield await window.next();
+      while (!window.hasCapacityFor(part)) yield await window.next();
       window.add(part);
     }
     while (!window.isEmpty) yield await window.next();
@@ -75,7 +75,7 @@ class ReadWindow<T extends Releasable> {
     return this.#parts.length === 0;
   }
 
-  hasRoomFor({ bytes, continuesBlock = false }: WindowPart<T>): boolean {
+  hasCapacityFor({ bytes, continuesBlock = false }: WindowPart<T>): boolean {
     if (this.#parts.length < this.#minParts) return true;
     if (this.#parts.length >= maxParts || (!continuesBlock && this.#heldBytes + bytes > this.#limitBytes)) return false;
     const { memory } = this.#context;

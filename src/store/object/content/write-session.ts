@@ -93,10 +93,10 @@ export class WriteSession {
     block: BlockToWrite,
     { isBackground = this.#placing.isBackground, ...options }: CallOptions & Urgency = {},
   ): Promise<WrittenBlock> {
-    const { blocks, room } = this.#context;
+    const { blocks, spaceGuard } = this.#context;
     const { name } = block.address;
     const { quorum } = this.#placing;
-    using _ = isBackground ? await room?.claimBlock(block, quorum, options) : undefined;
+    using _ = isBackground ? await spaceGuard?.claimBlock(block, quorum, options) : undefined;
     await this.#protect(name, options);
     const written = await blocks.write(block, { ...options, quorum });
     this.#written.set(name, written);

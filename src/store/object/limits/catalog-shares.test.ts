@@ -13,9 +13,9 @@ const tooLarge = { details: { obstacle: 'etcd.share' } };
 
 test('a bucket with a quota cannot take the last space of the catalog', async () => {
   const { kv, context } = await startMemoryStorage({ volumes: 3 });
-  let room: number | undefined;
+  let availableBytes: number | undefined;
   let nowMs = 0;
-  const shares = new CatalogShares(() => room, { monotonicMs: () => nowMs });
+  const shares = new CatalogShares(() => availableBytes, { monotonicMs: () => nowMs });
   const store = createObjectStore({ ...context, kv: shares.guard(context.kv) });
   const empty = () => bodyOf(new Uint8Array());
   const put = (bucket: string, key = 'a') => store.put(bucket, key, { body: empty(), headers });
@@ -30,7 +30,7 @@ test('a bucket with a quota cannot take the last space of the catalog', async ()
   for (const bucket of ['large', 'small']) await setQuota(kv, bucket, 1e9, context);
   const open = await begin();
 
-  room = 10_000;
+  availableBytes = 10_000;
   for (const bucket of ['large', 'small']) {
     await put(bucket);
     await expect(put(bucket)).rejects.toMatchObject({ code: 'busy' });

@@ -51,33 +51,34 @@ export class CatalogShares {
   /** Wraps the catalog for the requests of clients. */
   guard(kv: Kv): Kv {
     return withCommit(kv, (commit, options) => {
-      const room = this.#lastRoom();
-      const refusal = room === undefined ? undefined : this.#charge(commit, room);
+      const availableBytes = this.#lastRoom();
+      const refusal = availableBytes === undefined ? undefined : this.#charge(commit, availableBytes);
       return refusal === undefined ? kv.commit(commit, options) : Promise.reject(refusal);
     });
   }
 
   /** Counts the buckets that need it. */
   async round(kv: Kv, call: CallOptions): Promise<void> {
-    const room = this.#lastRoom();
-    if (room === undefined) return this.#accounts.clear();
+    const availableBytes = this.#lastRoom();
+    if (availableBytes === undefined) return this.#accounts.clear();
     const startMs = this.#clock.monotonicMs();
     const due = [...this.#accounts]
       .filter(([, { wantsCount, nextCountMs }]) => wantsCount && nextCountMs <= startMs)
       .map(([id, account]) => ({ id, account, countedBytes: account.writtenBytes }));
     const ids = due.map(({ id }) => id);
     // The margin keeps a bucket refused when a little space is freed.
-    const sizes = await countRecordBytes(kv, ids, 2 * room, call);
+    const sizes = await countRecordBytes(kv, ids, 2 * availableBytes, call);
     const tookMs = this.#clock.monotonicMs() - startMs;
     for (const { id, account, countedBytes } of due) {
       account.heldBytes = sizes.get(id) ?? 0;
       account.writtenBytes -= countedBytes;
       account.wantsCount = false;
-      account.nextCountMs = startMs + Math.max(minPauseMs, account.heldBytes > room ? pauseFactor * tookMs : 0);
+      account.nextCountMs =
+        startMs + Math.max(minPauseMs, account.heldBytes > availableBytes ? pauseFactor * tookMs : 0);
     }
   }
 
-  #charge(commit: Commit, room: number): CopysetError | undefined {
+  #charge(commit: Commit, availableBytes: number): CopysetError | undefined {
     const { put = [], delete: deletes = [] } = commit;
     const isAdding = put.some(({ key }) => isOfKind(key, 'object', 'upload', 'part'));
     const isDelete = !isAdding && (deletes.length > 0 || put.length === 0);
@@ -85,15 +86,15 @@ export class CatalogShares {
     if (id === undefined) return undefined;
     const account = this.#accounts.get(id) ?? { heldBytes: 0, writtenBytes: 0, wantsCount: false, nextCountMs: 0 };
     this.#accounts.set(id, account);
-    const isTooLarge = isAdding && account.heldBytes > room;
+    const isTooLarge = isAdding && account.heldBytes > availableBytes;
     // The count begins early, so that writes usually need not wait for it.
-    account.wantsCount ||= isTooLarge || account.writtenBytes > (allowance * room) / 2;
+    account.wantsCount ||= isTooLarge || account.writtenBytes > (allowance * availableBytes) / 2;
     if (isTooLarge)
       return new CopysetError('disk.full', 'the bucket has too large a share of the nearly full catalog', {
         details: becauseOf('etcd.share'),
       });
     // Uploads must not use up what the bucket needs to renew its locks or to change its policy.
-    if (account.writtenBytes > (isAdding ? 1 : 2) * allowance * room)
+    if (account.writtenBytes > (isAdding ? 1 : 2) * allowance * availableBytes)
       return new CopysetError('busy', 'the bucket writes too fast to the nearly full catalog', {
         details: becauseOf('etcd.pace'),
       });

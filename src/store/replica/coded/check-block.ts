@@ -17,14 +17,14 @@ import type { PutOptions } from '../../volume/volume.ts';
 import type { ReadContext } from '../cached-copies.ts';
 import type { StoredAt } from '../core/listed-block.ts';
 import type { Layouts } from '../layouts.ts';
-import type { Room } from '../room.ts';
+import type { SpaceGuard } from '../room.ts';
 import { withVolumeTimeout } from '../volume-registry.ts';
 import { BlockSearch } from './block-search.ts';
 import { encodeBlock, type Fragment, isRight } from './codec.ts';
 import type { CodedBlock } from './fragments.ts';
 
 type CheckContext = { readonly layouts: Layouts; readonly read: ReadContext };
-type WritingContext = CheckContext & { readonly room: Room };
+type WritingContext = CheckContext & { readonly spaceGuard: SpaceGuard };
 
 export type CheckResult = {
   readonly written: readonly VolumeId[];
@@ -110,7 +110,7 @@ function findingOf(error: unknown): Finding {
 
 /** Returns whether the volume has stored the fragment. A failure is reported to the volume's monitor. */
 async function put(
-  { read, room }: WritingContext,
+  { read, spaceGuard }: WritingContext,
   id: VolumeId,
   fragment: SealedBlock,
   options: PutOptions,
@@ -118,7 +118,9 @@ async function put(
   const volume = read.registry.volume(id);
   if (volume === undefined) return false;
   try {
-    await withVolumeTimeout(read.clock, options, ({ signal }) => room.put(volume, fragment, { ...options, signal }));
+    await withVolumeTimeout(read.clock, options, ({ signal }) =>
+      spaceGuard.put(volume, fragment, { ...options, signal }),
+    );
     return true;
   } catch (error) {
     throwIfAborted(options.signal);

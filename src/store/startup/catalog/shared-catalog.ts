@@ -13,7 +13,7 @@ import { type LockOptions, lockCatalog } from '../../catalog/catalog-lock.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';
 import { LeasedKv } from '../../catalog/leased-kv.ts';
 import { findRunningNodes } from '../../catalog/nodes.ts';
-import { roomIn, type SpaceUsage, warnAt } from '../../kv/etcd/space.ts';
+import { availableBytesIn, type SpaceUsage, warnAt } from '../../kv/etcd/space.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { openCatalogAt, type SharedKv } from './catalog-url.ts';
 import type { OpenCatalog } from './open-catalog.ts';
@@ -199,7 +199,7 @@ export class CatalogSpace {
   }
 
   get isFull(): boolean {
-    return this.usage !== undefined && roomIn(this.usage) <= 0;
+    return this.usage !== undefined && availableBytesIn(this.usage) <= 0;
   }
 }
 
@@ -221,7 +221,7 @@ export function spaceProblem(usage: SpaceUsage | undefined): Issue | undefined {
 }
 
 function describeEffect(usage: SpaceUsage): string {
-  return roomIn(usage) > 0
+  return availableBytesIn(usage) > 0
     ? 'When it is full, only deletes are accepted.'
     : 'Writes are rejected, and adding disks does not help. Reads and deletes still work.';
 }
@@ -229,7 +229,7 @@ function describeEffect(usage: SpaceUsage): string {
 /** A site defragments its own etcd, so the operator only has to act if the records themselves need the space. */
 function managedSpaceProblem(usage: SpaceUsage): Issue | undefined {
   const { usedBytes, quotaBytes } = usage;
-  const isNearlyFull = usedBytes >= warnAt * quotaBytes || roomIn(usage) <= 0;
+  const isNearlyFull = usedBytes >= warnAt * quotaBytes || availableBytesIn(usage) <= 0;
   const isLarge = usedBytes >= adviseMoveAt * quotaBytes;
   if (!isLarge && !isNearlyFull) return undefined;
   const percent = Math.floor((100 * usedBytes) / quotaBytes);

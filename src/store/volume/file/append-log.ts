@@ -81,7 +81,7 @@ export type AppendLogDependencies = {
   readonly nextSegment: number;
   readonly nextSequence: number;
   /** Called after each group with the space that is left for puts, if that is known. */
-  readonly onGroup: (roomBytes: number | undefined) => void;
+  readonly onGroup: (availableBytes: number | undefined) => void;
   readonly gather: Gather | undefined;
 };
 
@@ -276,30 +276,30 @@ export class AppendLog {
   async #appendGroup(group: readonly Job[]): Promise<void> {
     const [jobs, decoys] = [group.filter(({ isDecoy }) => !isDecoy), group.filter(({ isDecoy }) => isDecoy)];
     const { guard, disk, limits, onGroup } = this.#deps;
-    let roomBytes: number | undefined;
+    let availableBytes: number | undefined;
     try {
       if (guard.retired !== undefined) throw guard.retired;
       const admitted = admitJobs(jobs, this.#space.estimatedBytes ?? (await this.#space.ask()), limits);
       if (decoys.length > 0) await this.#appendWithDecoys(admitted, decoys);
       else if (admitted.written.length > 0) await this.#append(admitted.written);
       for (const { done } of admitted.written) done.resolve();
-      roomBytes = admitted.roomBytes;
+      availableBytes = admitted.availableBytes;
       if (admitted.surplus.length > 0) this.#refuse(admitted.surplus, full(disk));
       this.#writeSidecarIfDue();
     } catch (error) {
       this.#space.forget();
-      if (isCopysetError(error, 'disk.full')) roomBytes = 0;
+      if (isCopysetError(error, 'disk.full')) availableBytes = 0;
       this.#refuse(jobs, isCopysetError(error, 'disk.not_found') ? volumeGone(disk.root, error) : error);
     }
     for (const { done } of decoys) done.resolve();
-    onGroup(roomBytes);
-    if (this.#decoyFile.end > 0) await this.#decoyFile.trim(roomBytes ?? 0);
+    onGroup(availableBytes);
+    if (this.#decoyFile.end > 0) await this.#decoyFile.trim(availableBytes ?? 0);
   }
 
   /** Both files are synced at the same time, so that a group with decoys takes no longer than one without. */
-  async #appendWithDecoys({ written, roomBytes }: AdmittedJobs, decoys: readonly Job[]): Promise<void> {
+  async #appendWithDecoys({ written, availableBytes }: AdmittedJobs, decoys: readonly Job[]): Promise<void> {
     const { identity, writer } = this.#deps;
-    if (groupBytes(decoys, writer.alignBytes) <= roomBytes) {
+    if (groupBytes(decoys, writer.alignBytes) <= availableBytes) {
       const position = this.#decoyFile.end;
       const frames = placeGroup(decoys, { segment: 0, position, sequence: 0, writtenAtMs: 0 }, writer.alignBytes);
       await this.#decoyFile.write(encodeGroup(decoys, frames, { position, seed: 0, volumeId: identity.volumeId }));

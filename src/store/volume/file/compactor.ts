@@ -102,7 +102,7 @@ export class Compactor {
   readonly #failed = new Map<number, number>();
   readonly #waiting = new WaitingPuts();
   /** The space that was left for puts after the last group. */
-  #roomBytes = Number.POSITIVE_INFINITY;
+  #availableBytes = Number.POSITIVE_INFINITY;
   #groupsSinceSearch = Number.POSITIVE_INFINITY;
   /** The free space at which the last search found no segment whose copies would fit. */
   #stuckAtBytes = 0;
@@ -129,8 +129,9 @@ export class Compactor {
   /** The garbage that compaction can remove if the disk has this much free space for its copies. */
   reclaimableBytes(freeBytes: number): number {
     const { guard, limits } = this.#deps;
-    const lacksRoom = freeBytes < limits.spareBytes || (this.#running === undefined && freeBytes <= this.#stuckAtBytes);
-    return lacksRoom || guard.retired !== undefined ? 0 : this.#workLeftBytes;
+    const lacksSpace =
+      freeBytes < limits.spareBytes || (this.#running === undefined && freeBytes <= this.#stuckAtBytes);
+    return lacksSpace || guard.retired !== undefined ? 0 : this.#workLeftBytes;
   }
 
   get #workLeftBytes(): number {
@@ -148,7 +149,7 @@ export class Compactor {
   }
 
   /** Resolves with true when there have been more removals than `seen`, and with false if none is possible. */
-  async makeRoom(seen: number, options: CallOptions): Promise<boolean> {
+  async reclaimSpace(seen: number, options: CallOptions): Promise<boolean> {
     if (this.#removals > seen) return true;
     if (this.#workLeftBytes === 0) return false;
     const waiting = this.#waiting.wait(options);
@@ -157,10 +158,11 @@ export class Compactor {
   }
 
   /**
-   * Starts a background compaction if needed, and returns quickly. `roomBytes` is the space left for puts, if known.
+   * Starts a background compaction if needed, and returns quickly. `availableBytes` is the space left for puts, if
+   * known.
    */
-  wake(roomBytes?: number): void {
-    this.#roomBytes = roomBytes ?? this.#roomBytes;
+  wake(availableBytes?: number): void {
+    this.#availableBytes = availableBytes ?? this.#availableBytes;
     const isSearchDue = ++this.#groupsSinceSearch * segmentsPerGroup >= this.#deps.ledger.segmentCount;
     if (isSearchDue && this.#isNeeded()) this.#start();
   }
@@ -191,18 +193,18 @@ export class Compactor {
   }
 
   get #isTight(): boolean {
-    return this.#roomBytes < this.#deps.limits.tightBytes || !this.#waiting.isEmpty;
+    return this.#availableBytes < this.#deps.limits.tightBytes || !this.#waiting.isEmpty;
   }
 
   get #isLow(): boolean {
     const { ledger, limits } = this.#deps;
-    return this.#roomBytes < limits.lowBytes && ledger.reclaimableBytes > limits.minGarbageBytes;
+    return this.#availableBytes < limits.lowBytes && ledger.reclaimableBytes > limits.minGarbageBytes;
   }
 
   /** This falls from 1, where space becomes low, to 0, where it is tight. */
   get #slack(): number {
     if (this.#isTight) return 0;
-    return this.#isLow ? Math.max(0, this.#roomBytes / this.#deps.limits.lowBytes) : 1;
+    return this.#isLow ? Math.max(0, this.#availableBytes / this.#deps.limits.lowBytes) : 1;
   }
 
   #start(): void {

@@ -11,7 +11,7 @@ const path = 'decoy';
 /** The file grows like a segment, because overwriting would be faster. It is emptied at this size. */
 const maxBytes = 32 * 2 ** 20;
 /** With less room than this, the file keeps no space that blocks may need. */
-const lowRoomBytes = 2 ** 30;
+const lowSpaceBytes = 2 ** 30;
 
 /** Calls must not overlap each other, and `write` must not overlap another use of the writer. */
 export class DecoyFile {
@@ -45,8 +45,8 @@ export class DecoyFile {
   }
 
   /** Frees the file's space if it is large, or if little room is left for puts. */
-  async trim(roomBytes: number): Promise<void> {
-    if (this.#end < (roomBytes < lowRoomBytes ? 1 : maxBytes)) return;
+  async trim(availableBytes: number): Promise<void> {
+    if (this.#end < (availableBytes < lowSpaceBytes ? 1 : maxBytes)) return;
     this.#end = 0;
     await this.#file?.truncate(0).catch(throwIfBug);
   }

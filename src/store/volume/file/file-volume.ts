@@ -101,7 +101,7 @@ export class FileVolume implements Volume, PageCache {
       try {
         return await this.#put(block, options);
       } catch (error) {
-        if (!isCopysetError(error, 'disk.full') || !(await compactor.makeRoom(removals, options))) throw error;
+        if (!isCopysetError(error, 'disk.full') || !(await compactor.reclaimSpace(removals, options))) throw error;
       }
     }
   }

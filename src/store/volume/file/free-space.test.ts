@@ -18,10 +18,10 @@ function bench() {
     get: (target, name) => (name === 'space' ? space : Reflect.get(target, name)),
   });
   const clock = { ...systemClock, monotonicMs: () => nowMs };
-  const room = new FreeSpace({ disk, clock, plentyBytes: 800, maxAgeMs: 100 });
+  const tracker = new FreeSpace({ disk, clock, plentyBytes: 800, maxAgeMs: 100 });
   return {
-    room,
-    free: async () => room.estimatedBytes ?? room.ask(),
+    tracker,
+    free: async () => tracker.estimatedBytes ?? tracker.ask(),
     asked: () => asked,
     pass: (ms: number) => {
       nowMs += ms;
@@ -30,20 +30,20 @@ function bench() {
 }
 
 test('with much free space, it is queried rarely and written data is subtracted', async () => {
-  const { room, free, asked, pass } = bench();
+  const { tracker, free, asked, pass } = bench();
   expect([await free(), await free()]).toEqual([1000, 1000]);
-  room.wrote(150);
+  tracker.wrote(150);
   expect([await free(), asked()]).toEqual([850, 1]);
   pass(100);
   expect([await free(), asked()]).toEqual([1000, 2]);
 });
 
 test('with little free space or after a failed write, it is queried every time', async () => {
-  const { room, free, asked } = bench();
+  const { tracker, free, asked } = bench();
   await free();
-  room.wrote(201);
+  tracker.wrote(201);
   await free();
-  room.forget();
+  tracker.forget();
   await free();
   expect(asked()).toBe(3);
 });
@@ -72,24 +72,24 @@ const contents = {
 
 function admit(kinds: readonly (keyof typeof contents)[], freeBytes: number) {
   const jobs = kinds.map((kind) => newJob(contents[kind]));
-  const { written, surplus, roomBytes } = admitJobs(jobs, freeBytes, limits);
+  const { written, surplus, availableBytes } = admitJobs(jobs, freeBytes, limits);
   const verdicts = jobs.map((job) => (written.includes(job) ? 'written' : 'surplus'));
   expect(written.length + surplus.length).toBe(jobs.length);
-  return { verdicts, roomBytes };
+  return { verdicts, availableBytes };
 }
 
 describe('with little space', () => {
   test('everything is written while there is space', () => {
     expect(admit(['put', 'delete', 'move'], 20_000)).toEqual({
       verdicts: ['written', 'written', 'written'],
-      roomBytes: 10_000 - 2 * frameBytes - 64,
+      availableBytes: 10_000 - 2 * frameBytes - 64,
     });
   });
 
   test('puts stop at the reserve, in order', () => {
-    const { verdicts, roomBytes } = admit(['put', 'put', 'delete', 'put'], 10_000 + frameBytes);
+    const { verdicts, availableBytes } = admit(['put', 'put', 'delete', 'put'], 10_000 + frameBytes);
     expect(verdicts).toEqual(['written', 'surplus', 'written', 'surplus']);
-    expect(roomBytes).toBe(0);
+    expect(availableBytes).toBe(0);
   });
 
   test('tombstones stop at the headroom', () => {

@@ -151,9 +151,9 @@ export class DirectGroup {
     const pieces: Uint8Array[] = [];
     let [bytes, copiedBytes] = [0, 0];
     while (bytes < this.#maxWriteBytes && copiedBytes < span.byteLength && this.#rest !== undefined) {
-      const room = this.#maxWriteBytes - bytes;
-      const uncopied = this.#takeUncopied(room);
-      const piece = uncopied ?? this.#copyInto(span.subarray(copiedBytes, copiedBytes + room));
+      const remainingBytes = this.#maxWriteBytes - bytes;
+      const uncopied = this.#takeUncopied(remainingBytes);
+      const piece = uncopied ?? this.#copyInto(span.subarray(copiedBytes, copiedBytes + remainingBytes));
       if (uncopied === undefined) copiedBytes += piece.byteLength;
       bytes += piece.byteLength;
       pieces.push(piece);
@@ -161,10 +161,10 @@ export class DirectGroup {
     return pieces.length === 0 ? undefined : { pieces, position };
   }
 
-  #takeUncopied(room: number): Uint8Array | undefined {
+  #takeUncopied(remainingBytes: number): Uint8Array | undefined {
     if (this.#rest === undefined || !this.#fits(this.#rest) || this.#position % directAlignBytes !== 0)
       return undefined;
-    const bytes = Math.min(this.#rest.byteLength, room);
+    const bytes = Math.min(this.#rest.byteLength, remainingBytes);
     return this.#take(bytes - (bytes % directAlignBytes));
   }
 

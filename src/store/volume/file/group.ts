@@ -52,7 +52,7 @@ function sizeOf(content: JobContent): { readonly address: Uint8Array; readonly s
 /** Frames of at least this size are written without waiting for more jobs, which would leave the device idle. */
 export const largeFrameBytes = 256 * 1024;
 
-export type GroupRoom = {
+export type GroupLimits = {
   /** `leftBytes` is the space left in the active segment, and `emptyBytes` is the space in a new segment. */
   readonly leftBytes: number;
   readonly emptyBytes: number;
@@ -62,7 +62,7 @@ export type GroupRoom = {
 };
 
 /** Removes jobs from the start of the queue: at least one, and no more than fit into the segment or a new one. */
-export function takeGroup(queue: Job[], { leftBytes, emptyBytes, maxGroupBytes, alignBytes }: GroupRoom): Job[] {
+export function takeGroup(queue: Job[], { leftBytes, emptyBytes, maxGroupBytes, alignBytes }: GroupLimits): Job[] {
   let [bytes, count] = [0, 0];
   let maxBytes = 0;
   for (const job of queue) {
@@ -198,7 +198,7 @@ export type AdmittedJobs = {
   /** The puts and deletes for which there is not enough space. */
   readonly surplus: readonly Job[];
   /** Space that is left for puts. */
-  readonly roomBytes: number;
+  readonly availableBytes: number;
 };
 
 /**
@@ -219,5 +219,5 @@ export function admitJobs(jobs: readonly Job[], freeBytes: number, limits: Reser
     else isFull ||= kind === 'put';
     (fits ? written : surplus).push(job);
   }
-  return { written, surplus, roomBytes: isFull ? 0 : leftBytes - limits.reserveBytes };
+  return { written, surplus, availableBytes: isFull ? 0 : leftBytes - limits.reserveBytes };
 }

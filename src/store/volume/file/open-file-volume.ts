@@ -167,7 +167,7 @@ async function openLocked(options: OpenFileVolume, identity: VolumeIdentity, loc
     ...started,
     disk: logDisk,
     gather: options.gather,
-    onGroup: (roomBytes) => compactor.wake(roomBytes),
+    onGroup: (availableBytes) => compactor.wake(availableBytes),
   });
   const { onDamage = () => undefined, onProblem = () => undefined } = options;
   for (const { address } of damaged) onDamage(decodeAddress(address));

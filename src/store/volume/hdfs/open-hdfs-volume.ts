@@ -112,7 +112,7 @@ async function openVolume(open: OpenHdfsVolume, options: CallOptions): Promise<P
     // Delete the unfinished uploads of previous owners.
     await place.client.delete(uploadsPath(place), { ...options, recursive: true });
     const where = `volume ${identity.volumeId} in the ${placeText(place)}`;
-    const measureEngine = await roomMeter(place, options);
+    const measureEngine = await freeSpaceMeter(place, options);
     const capacity = new Capacity({ where, limitBytes: capacityBytes, clock, measureEngine });
     const files = new HdfsPackFiles(place, owner.folder);
     const assertThere = (call: CallOptions) => assertVolume({ place, owner, where }, call);
@@ -130,7 +130,7 @@ async function openVolume(open: OpenHdfsVolume, options: CallOptions): Promise<P
  * of the directory's quota, whichever is less, divided by the HDFS replication factor. Quotas on parent directories are
  * not checked, because HDFS would have to count all files below them. They are noticed only when HDFS rejects a write.
  */
-async function roomMeter(place: HdfsPlace, options: CallOptions): Promise<() => Promise<number>> {
+async function freeSpaceMeter(place: HdfsPlace, options: CallOptions): Promise<() => Promise<number>> {
   const usual = await place.client.stat(identityPath(place), options);
   const { replication = usual?.replication ?? 1, blockBytes = usual?.blockBytes ?? 0 } = place;
   return async () => {

@@ -94,7 +94,7 @@ export class Merger {
   }
 
   /** Resolves with true when a merge has ended, and with false if none is possible. */
-  async makeRoom(): Promise<boolean> {
+  async reclaimSpace(): Promise<boolean> {
     if (this.reclaimableBytes === 0) return false;
     const waiting = this.#waiting.wait();
     this.wake();

@@ -56,7 +56,7 @@ export class BlockIndex {
     const leaf = leaves[number] as Leaf;
     const found = search(leaf, record.address);
     const at = found < 0 ? ~found : found;
-    if (found < 0) makeRoom(leaf, at);
+    if (found < 0) openSlot(leaf, at);
     writeRecord(leaf.bytes, at, record);
     if (leaf.end <= this.#leafBytes) return;
     const halfBytes = Math.ceil(leaf.end / recordBytes / 2) * recordBytes;
@@ -138,7 +138,7 @@ function compareWithAddress(bytes: Buffer, at: number, address: Uint8Array): num
   return order;
 }
 
-function makeRoom(leaf: Leaf, at: number): void {
+function openSlot(leaf: Leaf, at: number): void {
   if (leaf.end + recordBytes > leaf.bytes.byteLength) resize(leaf);
   leaf.bytes.copyWithin(at + recordBytes, at, leaf.end);
   leaf.end += recordBytes;

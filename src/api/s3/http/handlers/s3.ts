@@ -32,8 +32,8 @@ export async function serveS3Request(request: RunningRequest): Promise<Reply> {
   if ('destination' in authorized) return await forwardOnce(request, authorized, source);
   const { method, authorizesKeys, isUrgent } = authorized.operation;
   const audit = method === 'GET' || method === 'HEAD' || isUrgent ? undefined : request.openAudit();
-  const room = authorizesKeys ? undefined : audit?.begin();
-  if (room !== undefined) await room;
+  const auditWait = authorizesKeys ? undefined : audit?.begin();
+  if (auditWait !== undefined) await auditWait;
   const incoming = { audit, source, requester, requestId: request.id, signal, link: admission.link };
   if (authorized.ownSite === undefined) return await serveHere(request, authorized, incoming);
   return await serveOrForward(request, authorized, incoming, serveHere);

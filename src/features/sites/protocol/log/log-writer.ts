@@ -304,11 +304,11 @@ type Append = {
  */
 function wholeBucketsThatFit(puts: readonly LoggedPut[]): LoggedPut[] {
   const taken: LoggedPut[][] = [];
-  let room = maxBytesPerCommit;
+  let remainingBytes = maxBytesPerCommit;
   for (const own of Map.groupBy(puts, ({ bucket }) => bucket).values()) {
     const bytes = own.reduce((sum, { bytes }) => sum + bytes, 0);
-    if (bytes > room) continue;
-    room -= bytes;
+    if (bytes > remainingBytes) continue;
+    remainingBytes -= bytes;
     if (taken.push(own) === maxBucketsPerCommit) break;
   }
   return taken.flat();
