@@ -10,7 +10,7 @@ import type { TeamUsage } from '../../contracts/admin/teams.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { ServerMemory } from '../../contracts/storage/memory-needs.ts';
 import type { BlockLocation } from '../replica/block-store.ts';
-import type { Shortage } from '../replica/room.ts';
+import type { Shortage } from '../replica/space-guard.ts';
 import { jsonOperation } from '../rpc/rpc.ts';
 
 /** Succeeds if the callee counts the caller as a member of its site. */

@@ -16,7 +16,7 @@ import type { Stamps } from '../catalog/stamps.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BlockStore } from '../replica/block-store.ts';
 import type { CopiesSource } from '../replica/core/default-copies.ts';
-import type { SpaceGuard } from '../replica/room.ts';
+import type { SpaceGuard } from '../replica/space-guard.ts';
 import type { CountRead } from './content/cached-blocks.ts';
 import type { ManifestNodes } from './content/manifest.ts';
 import type { WritePace } from './limits/contract.ts';

@@ -19,8 +19,8 @@ import { sealNamed } from '../volume/stored-form.ts';
 import type { ReadContext } from './cached-copies.ts';
 import { checkCodedBlock } from './coded/check-block.ts';
 import type { Layouts } from './layouts.ts';
-import type { SpaceGuard } from './room.ts';
 import { readOrSalvage } from './salvage.ts';
+import type { SpaceGuard } from './space-guard.ts';
 import { type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
 
 export type RepairContext = {

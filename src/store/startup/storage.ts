@@ -33,8 +33,8 @@ import { BlockInventory } from '../replica/inventory.ts';
 import { Layouts } from '../replica/layouts.ts';
 import { QueueSummary } from '../replica/queue-summary.ts';
 import type { ReplicaState } from '../replica/readability.ts';
-import { SpaceGuard } from '../replica/room.ts';
 import type { ScrubContext } from '../replica/scrub.ts';
+import { SpaceGuard } from '../replica/space-guard.ts';
 import { VolumeRegistry } from '../replica/volume-registry.ts';
 import { RecentChecksums } from '../volume/read-block.ts';
 

@@ -16,6 +16,7 @@ import { printS3Location } from '../../common/s3-location.ts';
 import { keptCheck } from '../transfer/commits.ts';
 import { lockToCopy, noteNewLock, updateLocks } from './copy-locks.ts';
 import { type Deletion, deleteGone, findGone } from './delete-gone.ts';
+import { freeQuota, quotaHint } from './free-quota.ts';
 import {
   bytesOf,
   type Comparison,
@@ -31,7 +32,6 @@ import {
 } from './import-job.ts';
 import { versionEntry } from './import-record.ts';
 import { LastFiles } from './last-files.ts';
-import { freeQuota, quotaHint } from './make-room.ts';
 import { withoutDeleted } from './plan-object.ts';
 import { joinByName, type ListingFile } from './sorted-listing.ts';
 

@@ -2,7 +2,7 @@
 import { counted } from '../../../base/text/counted.ts';
 import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
 import type { NodeReport } from '../../cluster/node-calls.ts';
-import type { Shortage } from '../../replica/room.ts';
+import type { Shortage } from '../../replica/space-guard.ts';
 
 /** Volumes fill at the same rate, so each cause gets one issue, however many volumes it affects. */
 export function shortageIssues(reports: readonly NodeReport[]): Issue[] {

@@ -17,7 +17,7 @@ import type { PutOptions } from '../../volume/volume.ts';
 import type { ReadContext } from '../cached-copies.ts';
 import type { StoredAt } from '../core/listed-block.ts';
 import type { Layouts } from '../layouts.ts';
-import type { SpaceGuard } from '../room.ts';
+import type { SpaceGuard } from '../space-guard.ts';
 import { withVolumeTimeout } from '../volume-registry.ts';
 import { BlockSearch } from './block-search.ts';
 import { encodeBlock, type Fragment, isRight } from './codec.ts';
