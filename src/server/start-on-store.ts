@@ -12,7 +12,7 @@ import type { S3Api, S3ApiOptions } from '../api/s3/s3-api.ts';
 import { type S3Options, startS3 } from '../api/s3/server.ts';
 import { present } from '../base/assert.ts';
 import { systemClock } from '../base/clock.ts';
-import type { AuditEntry, AuditRoom } from '../base/observe/audit.ts';
+import type { AuditEntry, AuditQueue } from '../base/observe/audit.ts';
 import { systemRandom } from '../base/random.ts';
 import { type EdgeSecret, readerKeyOf, readerOf } from '../features/edge/reader-key.ts';
 import { type ServedView, servedAgeMs } from '../features/edge/served-view.ts';
@@ -127,7 +127,7 @@ export type ThreadData = ThreadTask & {
 export type ThreadCommand =
   /** Completes running requests and cancels the rest at the deadline. */
   | { readonly kind: 'drain'; readonly deadlineMs: number }
-  | { readonly kind: 'room'; readonly room: string; readonly isFull: boolean }
+  | { readonly kind: 'auditGate'; readonly queue: string; readonly isFull: boolean }
   | { readonly kind: 'account'; readonly account: ServedAccount }
   | { readonly kind: 'certificate'; readonly certificate: Certificate };
 
@@ -136,7 +136,7 @@ export type ThreadReport =
   | { readonly kind: 'failed'; readonly error: SerializedError }
   | { readonly kind: 'answered'; readonly record: SerializedRecord }
   | { readonly kind: 'time'; readonly team: string; readonly ms: number }
-  | { readonly kind: 'change'; readonly room: AuditRoom; readonly entry: AuditEntry }
+  | { readonly kind: 'change'; readonly queue: AuditQueue; readonly entry: AuditEntry }
   | { readonly kind: 'note'; readonly entry: AuditEntry; readonly team: string | undefined }
   | { readonly kind: 'drained' };
 

@@ -41,7 +41,7 @@ export async function share(
     deps.audit.note({ ...entry, result: 'refused' }, team);
     throw new CopysetError('access.denied', `Access denied: sharing this object needs ${action}`);
   }
-  await deps.audit.awaitRoom(`sessions ${team}`, options);
+  await deps.audit.awaitCapacity(`sessions ${team}`, options);
   deps.audit.change(`sessions ${team}`, { ...entry, result: 'ok' });
 
   const atMs = deps.clock.wallMs();

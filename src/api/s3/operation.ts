@@ -183,7 +183,7 @@ export type ObjectAudit = {
   /** The store of the request calls this, so that no handler has to. */
   readonly beginAccessChange: BeginAccessChange;
   /** Call this before each change. It rejects with `busy` if the log stays full. */
-  awaitRoom(): Promise<void> | undefined;
+  awaitCapacity(): Promise<void> | undefined;
   /** `wasTried` says whether the store was asked to make the change. */
   add(object: ObjectResult, attempt: { readonly wasTried: boolean }): void;
 };

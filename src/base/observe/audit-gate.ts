@@ -35,8 +35,8 @@ export class AuditGate {
     return () => void this.#watchers.delete(watcher);
   }
 
-  /** See `AuditLog.awaitRoom`. */
-  awaitRoom(queue: string, call: CallOptions = {}): Promise<void> | undefined {
+  /** See `AuditLog.awaitCapacity`. */
+  awaitCapacity(queue: string, call: CallOptions = {}): Promise<void> | undefined {
     const waiters = this.#full.get(queue);
     return waiters && this.#wait(waiters, call);
   }

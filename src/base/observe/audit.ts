@@ -41,20 +41,20 @@ export type AuditEntry = {
 };
 
 /** The second word is a verified team or caller. Clients must not be able to invent more of them. */
-export type AuditRoom = `${'writes' | 'settings' | 'sessions' | 'admin'} ${string}`;
+export type AuditQueue = `${'writes' | 'settings' | 'sessions' | 'admin'} ${string}`;
 
 export type AuditLog = {
   /**
    * Call this before a change. Returns undefined if there is no need to wait, and rejects with `busy` after a while.
    */
-  awaitRoom(queue: AuditRoom, call?: CallOptions): Promise<void> | undefined;
-  /** Records a change that `awaitRoom` has allowed, whatever its result. */
-  change(queue: AuditRoom, entry: AuditEntry): void;
+  awaitCapacity(queue: AuditQueue, call?: CallOptions): Promise<void> | undefined;
+  /** Records a change that `awaitCapacity` has allowed, whatever its result. */
+  change(queue: AuditQueue, entry: AuditEntry): void;
   /** Records a refusal, or anything else that must not wait. Pass `team` only if the sender is verified. */
   note(entry: AuditEntry, team?: string): void;
 };
 
-export const silentAudit: AuditLog = { awaitRoom: () => undefined, change: () => undefined, note: () => undefined };
+export const silentAudit: AuditLog = { awaitCapacity: () => undefined, change: () => undefined, note: () => undefined };
 
 /** Describes the error of an administrative call. A call whose caller has left may have taken effect. */
 export function failureOf(thrown: unknown): Pick<AuditEntry, 'result' | 'code' | 'reason'> {
@@ -72,7 +72,7 @@ type AuditedCall<T> = CallOptions & {
 export async function runAudited<T>(audit: AuditLog, call: AuditedCall<T>, work: () => Promise<T>): Promise<T> {
   const { entry, signal, createdBy } = call;
   const queue = `admin ${entry.who} ${entry.action}` as const;
-  await audit.awaitRoom(queue, { signal });
+  await audit.awaitCapacity(queue, { signal });
   audit.change(queue, { ...entry, result: 'started' });
   try {
     const result = await work();

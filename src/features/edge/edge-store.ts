@@ -188,8 +188,8 @@ class Reads {
     if (fetcher.cache.failure !== undefined) return 0;
     const share = 1 / 2 / Math.max(1, this.#cold.size);
     if (fetcher.fleet === undefined) return Math.min(maxAheadBytes, share * freeBytes());
-    const roomBytes = Math.max(shareOfCopies * freeBytes(), fetcher.cache.budgetBytes - fetcher.cache.usedBytes);
-    return Math.min(maxAheadInFleetBytes, share * roomBytes);
+    const availableBytes = Math.max(shareOfCopies * freeBytes(), fetcher.cache.budgetBytes - fetcher.cache.usedBytes);
+    return Math.min(maxAheadInFleetBytes, share * availableBytes);
   }
 
   /** Fetches the blocks behind the range if the client reads the object in consecutive ranges. */

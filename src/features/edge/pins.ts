@@ -94,7 +94,7 @@ export class Pins {
       for (const { missing } of [...pins.#planned.plans, ...pins.#upcoming]) missing.update(name);
     };
     await pins.#adopt(await pins.#plan(list, { isLocal: true }));
-    await options.fetcher.cache.makeRoom();
+    await options.fetcher.cache.evictToBudget();
     options.fetcher.cache.onLoss = () => pins.noteChanges();
     if (options.fetcher.fleet !== undefined) options.fetcher.fleet.onChange = () => pins.#planAgain();
     pins.#job = options.runner.every(

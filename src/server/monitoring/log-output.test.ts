@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { Writable } from 'node:stream';
 import { expect, onTestFinished, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
-import { type AuditEntry, type AuditRoom, auditLine } from '../../base/observe/audit.ts';
+import { type AuditEntry, type AuditQueue, auditLine } from '../../base/observe/audit.ts';
 import { MiB } from '../../base/units.ts';
 import { LogOutput } from './log-output.ts';
 import { tendLog } from './monitoring.ts';
@@ -47,11 +47,11 @@ test('a flood fills only its own queue, and no change is dropped', async () => {
     output.write(JSON.stringify({ message: change.resource }));
     output.note(refusal, `team ${at % 10}`);
   }
-  expect(output.awaitRoom('writes ann')).toBeUndefined();
+  expect(output.awaitCapacity('writes ann')).toBeUndefined();
   for (let at = 0; at < 1500; at++) output.change('writes ann', change);
-  await expect(output.awaitRoom('writes ann')).rejects.toMatchObject({ code: 'busy' });
+  await expect(output.awaitCapacity('writes ann')).rejects.toMatchObject({ code: 'busy' });
   for (const queue of ['writes bob', 'settings ann', 'admin ann'] as const)
-    expect(output.awaitRoom(queue)).toBeUndefined();
+    expect(output.awaitCapacity(queue)).toBeUndefined();
   output.change('writes bob', { ...change, who: 'bob' });
   expect(output.trouble).toBeUndefined();
   time.ms += 10_000;
@@ -62,7 +62,7 @@ test('a flood fills only its own queue, and no change is dropped', async () => {
   const totals = ['ok', 'refused', undefined].map((wanted) => total(lines.filter(({ result }) => result === wanted)));
   expect(totals).toEqual([1501, 1500, 1500 - output.droppedLines]);
   expect(output.droppedLines).toBeGreaterThan(0);
-  expect([output.trouble, output.awaitRoom('writes ann')]).toEqual([undefined, undefined]);
+  expect([output.trouble, output.awaitCapacity('writes ann')]).toEqual([undefined, undefined]);
 });
 
 test('invented keys and addresses hide neither a tenant nor the address of a flood', async () => {
@@ -104,7 +104,7 @@ test('the overflow file spares a nearly full disk, has a limit, and cannot be us
   const path = join(directory, 'audit.log');
   const { output, time } = unreadLog();
   const size = async () => (await stat(path).catch(() => undefined))?.size;
-  const moves = async (queue: AuditRoom, state: 'ok' | 'low' = 'ok') => {
+  const moves = async (queue: AuditQueue, state: 'ok' | 'low' = 'ok') => {
     const before = await size();
     for (let at = 0; at < 500; at++) output.change(queue, change);
     time.ms += 10_000;
@@ -118,5 +118,5 @@ test('the overflow file spares a nearly full disk, has a limit, and cannot be us
   expect(await moves('sessions carl')).toBe(false);
   await truncate(path, 255 * MiB);
   await moves('settings ann');
-  expect(output.awaitRoom('settings ann')).toBeUndefined();
+  expect(output.awaitCapacity('settings ann')).toBeUndefined();
 });

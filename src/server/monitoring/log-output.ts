@@ -11,7 +11,7 @@ import { writeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import type { Writable } from 'node:stream';
 import { afterTurn, type Clock, systemClock } from '../../base/clock.ts';
-import { type AuditEntry, type AuditLog, type AuditRoom, auditLine } from '../../base/observe/audit.ts';
+import { type AuditEntry, type AuditLog, type AuditQueue, auditLine } from '../../base/observe/audit.ts';
 import { AuditGate } from '../../base/observe/audit-gate.ts';
 import { serverTeam } from '../../base/teams/current-team.ts';
 import { KiB, MiB } from '../../base/units.ts';
@@ -26,7 +26,7 @@ const sumPeriodMs = 10_000;
 const unreadMs = 10_000;
 const linesPerIteration = 512;
 
-type QueueName = AuditRoom | 'log' | 'notes';
+type QueueName = AuditQueue | 'log' | 'notes';
 type Line = { readonly text: string; readonly bytes: number; readonly atMs: number; isSaved: boolean };
 type Queue = { readonly lines: Line[]; bytes: number };
 
@@ -69,9 +69,9 @@ export class LogOutput implements AuditLog {
     if (!this.#offer('log', line)) this.droppedLines += 1;
   };
 
-  readonly awaitRoom: AuditLog['awaitRoom'] = (name, call) => this.gate.awaitRoom(name, call);
+  readonly awaitCapacity: AuditLog['awaitCapacity'] = (name, call) => this.gate.awaitCapacity(name, call);
 
-  change(name: AuditRoom, entry: AuditEntry): void {
+  change(name: AuditQueue, entry: AuditEntry): void {
     if (this.#add(name, this.#lineOf(entry)).bytes >= this.#capacityOf(name)) this.gate.set(name, true);
   }
 

@@ -26,7 +26,7 @@ const reports = new Outbox<ThreadReport>(mainPort);
 const timeReports = reportThreadTime((team, ms) => reports.add({ kind: 'time', team, ms }));
 const gate = new AuditGate(systemClock);
 const auditLog: AuditLog = {
-  awaitRoom: (queue, call) => gate.awaitRoom(queue, call),
+  awaitCapacity: (queue, call) => gate.awaitCapacity(queue, call),
   change: (queue, entry) => reports.add({ kind: 'change', queue, entry }),
   note: (entry, team) => reports.add({ kind: 'note', entry, team }),
 };

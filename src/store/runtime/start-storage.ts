@@ -61,7 +61,7 @@ export async function startStorage(
   );
   const storage = assembleStorage({
     kv: catalog.kv,
-    lastRoom: catalog.lastRoom,
+    scarceBytes: catalog.scarceBytes,
     meter: (kv) => meteredKv(kv, metrics, systemClock),
     cluster,
     history,

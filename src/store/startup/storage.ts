@@ -45,7 +45,7 @@ export type StorageOptions = {
   /** The catalog as it was opened. A shared one already checks the lease of this process. */
   readonly kv: Kv;
   /** Only with etcd: returns the bytes that are left if the catalog is nearly full. */
-  readonly lastRoom?: (() => number | undefined) | undefined;
+  readonly scarceBytes?: (() => number | undefined) | undefined;
   /** Wraps the catalog so that its commits are measured. */
   readonly meter?: (kv: Kv) => Kv;
   /** Only in a site of nodes: says whether the clock of this node is wrong. */
@@ -128,7 +128,7 @@ export function assembleStorage(options: StorageOptions): Storage {
   const unknownMs = hasNodes ? 0 : Math.min(unknownCommitMs, 2 * limits.requestDeadlineMs);
   const writes = new RunningWrites({ clock, unknownMs });
   const { kv, objectKv, clientKv } = wrapCatalog(options, writes);
-  const catalogShares = options.lastRoom && new CatalogShares(options.lastRoom, clock);
+  const catalogShares = options.scarceBytes && new CatalogShares(options.scarceBytes, clock);
   const registry = new VolumeRegistry({ hasNodes });
   const layouts = new Layouts(kv);
   const spaceGuard = new SpaceGuard({ registry, layouts, clock });

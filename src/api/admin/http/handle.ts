@@ -11,7 +11,7 @@ import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
 import { Hono } from 'hono';
 import { CopysetError, isCopysetError, toWire } from '../../../base/errors.ts';
 import type { Handler } from '../../../base/net/http-listener.ts';
-import { type AuditEntry, type AuditLog, type AuditRoom, failureOf } from '../../../base/observe/audit.ts';
+import { type AuditEntry, type AuditLog, type AuditQueue, failureOf } from '../../../base/observe/audit.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { currentTeam } from '../../../base/teams/current-team.ts';
 import type { TeamPlaces } from '../../../base/teams/team-places.ts';
@@ -168,7 +168,7 @@ class CallAudit {
   /** Set when the caller is verified. */
   team: string | undefined;
   /** Set when a change may begin. */
-  #room: AuditRoom | undefined;
+  #queue: AuditQueue | undefined;
   readonly #log: AuditLog;
   readonly #name: OperationName;
   readonly #changes: boolean;
@@ -184,9 +184,9 @@ class CallAudit {
 
   async begin(signal: AbortSignal): Promise<void> {
     if (!this.#changes) return;
-    const room = `admin ${this.team}` as const;
-    await this.#log.awaitRoom(room, { signal });
-    this.#room = room;
+    const queue = `admin ${this.team}` as const;
+    await this.#log.awaitCapacity(queue, { signal });
+    this.#queue = queue;
   }
 
   /** A job goes on without its caller, who may leave before its first progress. */
@@ -228,7 +228,7 @@ class CallAudit {
       ...outcome,
       source: this.#caller.source,
     };
-    if (this.#room === undefined) this.#log.note(entry, this.team);
-    else this.#log.change(this.#room, entry);
+    if (this.#queue === undefined) this.#log.note(entry, this.team);
+    else this.#log.change(this.#queue, entry);
   }
 }

@@ -11,7 +11,7 @@ async function startAudited() {
   const lines: Record<string, string>[] = [];
   const gate = new AuditGate({ ...systemClock, timer: (_, act) => systemClock.timer(0, act) });
   const note = (entry: AuditEntry) => lines.push(JSON.parse(auditLine(entry, 0)));
-  const log: AuditLog = { awaitRoom: gate.awaitRoom.bind(gate), change: (_, entry) => note(entry), note };
+  const log: AuditLog = { awaitCapacity: gate.awaitCapacity.bind(gate), change: (_, entry) => note(entry), note };
   const audit = { log, includesWrites: false };
   const s3Api = await startTestS3Api({ domains: ['s3.test'], audit });
   const linesOf = async (request: Ask, { includesWrites = false } = {}) => {

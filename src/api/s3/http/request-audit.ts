@@ -4,7 +4,7 @@
  */
 
 import { throwIfAborted } from '../../../base/async/abort.ts';
-import type { AuditEntry, AuditLog, AuditRoom } from '../../../base/observe/audit.ts';
+import type { AuditEntry, AuditLog, AuditQueue } from '../../../base/observe/audit.ts';
 import { anonymousTeam } from '../../../base/teams/team.ts';
 import type { BeginAccessChange } from '../access-changes.ts';
 import { type S3Code, s3Codes } from '../errors.ts';
@@ -53,7 +53,7 @@ export class RequestAudit implements ObjectAudit {
   isRecorded = false;
   readonly #audit: S3Audit;
   readonly #request: Audited;
-  #begun: AuditRoom | undefined;
+  #begun: AuditQueue | undefined;
   #admitted: Promise<void> | undefined;
   #ofObjects: RequestRecord | undefined;
   #refusals = 0;
@@ -70,7 +70,7 @@ export class RequestAudit implements ObjectAudit {
     const admit = () => {
       this.#begun = this.#queue();
     };
-    this.#admitted ??= this.awaitRoom()?.then(admit);
+    this.#admitted ??= this.awaitCapacity()?.then(admit);
     if (this.#admitted === undefined) admit();
     return this.#admitted;
   }
@@ -82,9 +82,9 @@ export class RequestAudit implements ObjectAudit {
     return this.begin();
   };
 
-  awaitRoom(): Promise<void> | undefined {
+  awaitCapacity(): Promise<void> | undefined {
     const queue = this.#queue();
-    const waiting = queue && this.#audit.log.awaitRoom(queue, this.#request);
+    const waiting = queue && this.#audit.log.awaitCapacity(queue, this.#request);
     if (waiting !== undefined) this.#request.onWait();
     return waiting;
   }
@@ -125,7 +125,7 @@ export class RequestAudit implements ObjectAudit {
     return entry.result === 'refused' && isCutOff ? { ...entry, result: 'failed' } : entry;
   }
 
-  #queue(): AuditRoom | undefined {
+  #queue(): AuditQueue | undefined {
     return queueOf(this.#request.method, this.#request.outcome, this.#audit);
   }
 }
@@ -150,7 +150,7 @@ function queueOf(
   method: string,
   { operation, action, access, team = anonymousTeam }: Pick<Outcome, 'operation' | 'action' | 'access' | 'team'>,
   { includesWrites }: S3Audit,
-): AuditRoom | undefined {
+): AuditQueue | undefined {
   if (operation === undefined) return undefined;
   if (action?.startsWith('sts:')) return `sessions ${team}`;
   // The Hub API also reads with POST.

@@ -140,7 +140,7 @@ async function deleteOne(call: Call<BucketTarget>, object: XmlElement): Promise<
     if (denied !== undefined) throw accessDenied(denied.action);
     const scope = { resource: { bucket: target.bucket, key }, values };
     const options = { signal, versionId, condition, origin: call.origin, bypassesGovernance: bypasses(call, scope) };
-    await call.audit?.awaitRoom();
+    await call.audit?.awaitCapacity();
     wasTried = true;
     const deletion = await store.delete(target.bucket, key, options);
     const element = { Deleted: { ...requested, ...marker(deletion) } };

@@ -137,10 +137,11 @@ export class Carrier {
       return arrived;
     };
     const options = { signal, memory: this.#readMemory, isBackground: task.isBackground };
-    const { room } = this.#context;
+    const { spaceGuard } = this.#context;
     const store = async (session: WriteSession, block: Task['blocks'][number]) => {
       // The claim comes first, so that a block without room does not cross the link.
-      using _ = task.upload === undefined ? undefined : await room?.claimOptional(block, task.classId, { signal });
+      using _ =
+        task.upload === undefined ? undefined : await spaceGuard?.claimOptional(block, task.classId, { signal });
       await storeBlock(session, block, { ...options, fetch: () => fetch(block) });
     };
     await this.#inSession(task, async (session) => {

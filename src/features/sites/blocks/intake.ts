@@ -208,12 +208,12 @@ export class Intake {
   async *#batchesOf(job: Job): AsyncGenerator<PlacedRef[]> {
     const call = { signal: job.signal };
     const readNode = ({ name }: Block) => this.#carrier.readManifest(job, name, call);
-    let [batch, room]: [PlacedRef[], number] = [[], 0];
+    let [batch, remainingBytes]: [PlacedRef[], number] = [[], 0];
     for await (const block of walkContent(this.#context, job.content, { ...call, readNode, skipsRepeats: true })) {
       if (this.#isHere(job, block)) continue;
-      if (batch.length === 0) room = this.pool.windowBytes / 2;
-      room -= chargeOf(block);
-      if (batch.push(block) === maxBlocksPerBatch || room <= 0) yield batch.splice(0);
+      if (batch.length === 0) remainingBytes = this.pool.windowBytes / 2;
+      remainingBytes -= chargeOf(block);
+      if (batch.push(block) === maxBlocksPerBatch || remainingBytes <= 0) yield batch.splice(0);
     }
     if (batch.length > 0) yield batch;
   }

@@ -283,7 +283,7 @@ export class EtcdKv implements Kv {
     return this.#admit(options, () => dropRecords(this.#client, records, options));
   }
 
-  lastRoom(): number | undefined {
+  scarceBytes(): number | undefined {
     return scarceBytesIn(this.#reserve.usage);
   }
 

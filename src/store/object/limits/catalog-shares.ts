@@ -38,20 +38,20 @@ type Account = {
 };
 
 export class CatalogShares {
-  readonly #lastRoom: () => number | undefined;
+  readonly #scarceBytes: () => number | undefined;
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #accounts = new Map<BucketId, Account>();
 
-  /** `lastRoom` returns the bytes that the catalog has left if it is nearly full, and otherwise undefined. */
-  constructor(lastRoom: () => number | undefined, clock: Pick<Clock, 'monotonicMs'>) {
-    this.#lastRoom = lastRoom;
+  /** `scarceBytes` returns the bytes that the catalog has left if it is nearly full, and otherwise undefined. */
+  constructor(scarceBytes: () => number | undefined, clock: Pick<Clock, 'monotonicMs'>) {
+    this.#scarceBytes = scarceBytes;
     this.#clock = clock;
   }
 
   /** Wraps the catalog for the requests of clients. */
   guard(kv: Kv): Kv {
     return withCommit(kv, (commit, options) => {
-      const availableBytes = this.#lastRoom();
+      const availableBytes = this.#scarceBytes();
       const refusal = availableBytes === undefined ? undefined : this.#charge(commit, availableBytes);
       return refusal === undefined ? kv.commit(commit, options) : Promise.reject(refusal);
     });
@@ -59,7 +59,7 @@ export class CatalogShares {
 
   /** Counts the buckets that need it. */
   async round(kv: Kv, call: CallOptions): Promise<void> {
-    const availableBytes = this.#lastRoom();
+    const availableBytes = this.#scarceBytes();
     if (availableBytes === undefined) return this.#accounts.clear();
     const startMs = this.#clock.monotonicMs();
     const due = [...this.#accounts]

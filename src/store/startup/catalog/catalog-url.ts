@@ -18,7 +18,7 @@ export type SharedKv = Kv & {
   /** Reports how full the database is, if it has a quota. */
   space?(options: CallOptions): Promise<SpaceUsage | undefined>;
   /** Returns the bytes that were left at the latest measurement, if the database was nearly full then. */
-  lastRoom?(): number | undefined;
+  scarceBytes?(): number | undefined;
   /** Asks the database's servers for their state, which takes as long as a call's timeout if one of them hangs. */
   members?(options: CallOptions): Promise<DatabaseMembers>;
   /**

@@ -64,7 +64,7 @@ export type OpenCatalog = Pick<CatalogService, 'rebuildCatalog'> & {
   /** True if the database limits its size, even if `status` cannot tell how full it is. */
   readonly hasQuota?: boolean;
   /** Only with a quota: returns the bytes that are left if the database is nearly full. */
-  readonly lastRoom?: (() => number | undefined) | undefined;
+  readonly scarceBytes?: (() => number | undefined) | undefined;
   status(): Promise<CatalogStatus>;
   /** Why writes are rejected; undefined if they are not. */
   readOnlyReason(): string | undefined;

@@ -101,7 +101,7 @@ export function withoutJournals({ kv, failed, database, log }: NodeCatalog): Ope
     ...watchingForDamage(kv, space),
     hasJournals: false,
     hasQuota: database.space !== undefined,
-    lastRoom: database.lastRoom?.bind(database),
+    scarceBytes: database.scarceBytes?.bind(database),
     status: async () => {
       const { revision, incarnation } = await kv.status();
       return { revision, incarnation, journals: [], ...(space.usage === undefined ? {} : { space: space.usage }) };
