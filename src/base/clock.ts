@@ -48,7 +48,7 @@ export function isRealTime(clock: Pick<Clock, 'monotonicMs'>): boolean {
 }
 
 /** Runs `act` after the I/O callbacks of the current event loop iteration, to handle several events together. */
-export function afterTurn(act: () => void): void {
+export function afterIteration(act: () => void): void {
   setImmediate(act);
 }
 

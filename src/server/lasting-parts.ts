@@ -5,7 +5,7 @@ import { BlockMemory } from '../base/memory/block-memory.ts';
 import { LastingState } from '../store/runtime/open-store.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 
-export class LastingParts {
+export class ProcessState {
   readonly shares: MemoryShares;
   readonly memory: BlockMemory;
   readonly store = new LastingState();

@@ -16,7 +16,7 @@ import type { HubSettings } from '../features/hub/settings.ts';
 import type { SiteSettings } from '../features/sites/start.ts';
 import type { PeerSettings, SiteTls } from '../store/managed-etcd/start-node.ts';
 import type { StoreOptions } from '../store/runtime/open-store.ts';
-import type { LastingParts } from './lasting-parts.ts';
+import type { ProcessState } from './lasting-parts.ts';
 
 export type ListenAddress = { readonly host: string; readonly port: number };
 
@@ -28,7 +28,7 @@ type OwnOptions = {
   /** Runs the jobs of start-managed.ts. This server reports them with its own. */
   readonly outerRunner?: JobRunner | undefined;
   /** Set by a caller that starts the server again after a failure. */
-  readonly lasting?: LastingParts;
+  readonly processState?: ProcessState;
   /** What a joining node inherits from this one, and what `status` compares. */
   readonly siteSettings?: InheritedValues;
   readonly peerSettings?: PeerSettings | undefined;

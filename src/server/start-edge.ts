@@ -114,8 +114,8 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
     runner,
   });
   const { services, view } = edge;
-  const parts = { services, context, monitoring, blockThreads, limits: shares.s3Api, options };
-  const s3 = await serveClients(parts, s3SettingsOf(options, { ...token, publicMaxAgeMs }, view.served));
+  const deps = { services, context, monitoring, blockThreads, limits: shares.s3Api, options };
+  const s3 = await serveClients(deps, s3SettingsOf(options, { ...token, publicMaxAgeMs }, view.served));
   stack.defer(() => s3.drain(options.drainTimeoutMs));
   view.onServed = (served) => s3.setAccount({ accountId: served.accountId, view: served });
   view.onServed(view.served);

@@ -21,7 +21,7 @@ import { type SharedListener, startSitesFeature } from '../features/sites/start.
 import { startTargets } from '../features/targets/start.ts';
 import { startMoreCopies } from '../store/admin/buckets/more-copies.ts';
 import { joinServices } from '../store/admin/feature.ts';
-import type { ServiceParts } from '../store/admin/service-parts.ts';
+import type { ServiceDependencies } from '../store/admin/service-parts.ts';
 import { reportPublicAcls } from '../store/admin/status/public-acls.ts';
 import type { Cluster } from '../store/cluster/cluster.ts';
 import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
@@ -30,7 +30,7 @@ import { RunningStore } from '../store/runtime/running-store.ts';
 import { connectCatalogLog } from './connect-catalog-log.ts';
 import { consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { createBuckets } from './create-buckets.ts';
-import { LastingParts } from './lasting-parts.ts';
+import { ProcessState } from './lasting-parts.ts';
 import { availableMemory } from './memory-shares.ts';
 import { startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
 import { writeProblem } from './monitoring/serve-observability.ts';
@@ -142,7 +142,7 @@ async function startInto(
     startMoreCopies(host),
     reportPublicAcls(host),
   ] as const;
-  const serviceParts: ServiceParts = {
+  const serviceDeps: ServiceDependencies = {
     ...(await store.startAdministration(host)),
     failingJobs: monitoring.failingJobs,
     systemDisk: monitoring.systemDisk,
@@ -178,7 +178,7 @@ async function startInto(
     mirroredBucket: mirror?.settings.bucket,
     features,
   };
-  const { service, withAdvice } = store.adminService(serviceParts, joinServices(features));
+  const { service, withAdvice } = store.adminService(serviceDeps, joinServices(features));
   const admin = await serveAdmin(stack, {
     service: withAdvice,
     account,
@@ -191,7 +191,7 @@ async function startInto(
     options,
   });
   store.admitNodes();
-  monitoring.show(service, serviceParts);
+  monitoring.show(service, serviceDeps);
   reportReadiness({
     readiness: monitoring.readiness,
     cluster,
@@ -241,11 +241,11 @@ async function openMonitored(stack: AsyncDisposableStack, options: ServerOptions
   });
   stack.defer(() => monitoring.close());
   const { log, audit, metrics, runner, readiness } = monitoring;
-  const { shares, memory, store: lasting } = options.lasting ?? new LastingParts(options);
+  const { shares, memory, store: processState } = options.processState ?? new ProcessState(options);
   const blockThreads = new BlockThreads();
   const environment: StoreEnvironment = {
     locked,
-    lasting,
+    processState,
     log,
     metrics,
     runner,

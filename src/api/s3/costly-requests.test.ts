@@ -1,7 +1,7 @@
 /** Requests that are cheap to send and would be costly to serve. */
 import { expect, test, vi } from 'vitest';
 import { errorCode, startTestS3Api, type TestS3Api } from '../../../test/support/s3-api.ts';
-import { afterTurn } from '../../base/clock.ts';
+import { afterIteration } from '../../base/clock.ts';
 import { shareOf } from '../../base/teams/fair-shares.ts';
 import { KiB } from '../../base/units.ts';
 import { StepBudget } from '../../contracts/policy/step-budget.ts';
@@ -75,7 +75,7 @@ test('the concurrent deletes of a request let other requests run', async () => {
   const count = () => {
     iterations.push(spend.mock.calls.reduce((sum, [steps]) => sum + steps, 0));
     spend.mockClear();
-    if (isRunning) afterTurn(count);
+    if (isRunning) afterIteration(count);
   };
   count();
   await s3.ask({ method: 'POST', target: '/bucket?delete', body, key }).finally(() => {

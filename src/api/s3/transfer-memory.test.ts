@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { afterTurn, systemClock } from '../../base/clock.ts';
+import { afterIteration, systemClock } from '../../base/clock.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { type Transfer, TransferMemory } from './transfer-memory.ts';
 
@@ -27,7 +27,7 @@ test('bodies that arrive side by side all finish, although together they are far
       await hold.cover(bytes);
       heldBytes += 64 * KiB;
       mostBytes = Math.max(mostBytes, heldBytes);
-      await new Promise<void>(afterTurn);
+      await new Promise<void>(afterIteration);
     }
     heldBytes -= MiB;
   };

@@ -3,7 +3,7 @@
  * docs/design/writes.md).
  */
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import { afterTurn, type Clock } from '../clock.ts';
+import { afterIteration, type Clock } from '../clock.ts';
 
 /** Resolves when the batch should start. `waiting` returns the number of writes that are in the batch so far. */
 export type Gather = (waiting: () => number) => Promise<void>;
@@ -43,7 +43,7 @@ export function startTogether(maxCallers: number): () => Promise<void> {
   };
   return () =>
     new Promise((resolve) => {
-      if (waiting.push(resolve) === 1) afterTurn(start);
+      if (waiting.push(resolve) === 1) afterIteration(start);
       if (waiting.length >= maxCallers) start();
     });
 }
@@ -61,14 +61,14 @@ export class Turnstile {
   /** Returns undefined if there is no need to wait. The caller must bound the number of waiters. */
   pass(): Promise<void> | undefined {
     if (this.#passed === this.#perIteration) return new Promise((resolve) => this.#waiting.push(resolve));
-    if (this.#passed++ === 0) afterTurn(() => this.#admitWaiting());
+    if (this.#passed++ === 0) afterIteration(() => this.#admitWaiting());
     return undefined;
   }
 
   #admitWaiting(): void {
     const next = this.#waiting.splice(0, this.#perIteration);
     this.#passed = next.length;
-    if (next.length > 0) afterTurn(() => this.#admitWaiting());
+    if (next.length > 0) afterIteration(() => this.#admitWaiting());
     for (const resolve of next) resolve();
   }
 }

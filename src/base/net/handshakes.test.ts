@@ -3,7 +3,7 @@ import { type AddressInfo, connect, type Socket } from 'node:net';
 import { connect as connectTls, createSecureContext, createServer } from 'node:tls';
 import { expect, onTestFinished, test } from 'vitest';
 import { testCertificate } from '../../../test/support/test-certificate.ts';
-import { afterTurn } from '../clock.ts';
+import { afterIteration } from '../clock.ts';
 import { paceHandshakes } from './handshakes.ts';
 
 async function connectSilently(count: number) {
@@ -12,7 +12,7 @@ async function connectSilently(count: number) {
   let [inThisIteration, most] = [0, 0];
   const countHello = () => {
     most = Math.max(most, ++inThisIteration);
-    afterTurn(() => void inThisIteration--);
+    afterIteration(() => void inThisIteration--);
     return 'echo';
   };
   const server = createServer({ ...testCertificate, ALPNCallback: countHello }, (socket) => {

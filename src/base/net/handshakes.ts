@@ -8,7 +8,7 @@
  */
 import type { Server, Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import { afterTurn, systemClock } from '../clock.ts';
+import { afterIteration, systemClock } from '../clock.ts';
 import { setReading, socketBelow } from '../socket-handle.ts';
 import { KiB } from '../units.ts';
 import { closeOnError } from './tls-errors.ts';
@@ -59,7 +59,7 @@ export class Handshakes {
   noteWork(socket: Socket): void {
     if (this.#inRotation.delete(socket)) this.#addNewest(socket);
     if (this.#worked.has(socket)) return;
-    if (this.#worked.size === 0) afterTurn(() => this.#endTurn());
+    if (this.#worked.size === 0) afterIteration(() => this.#endIteration());
     if (this.#worked.add(socket).size < handshakesPerIteration) return;
     this.#wasBusy = true;
     for (const other of this.#newest.union(this.#inRotation).difference(this.#worked)) {
@@ -86,7 +86,7 @@ export class Handshakes {
     if (this.#isWatching) systemClock.timer(rotationMs, () => this.#closeOversized());
   }
 
-  #endTurn(): void {
+  #endIteration(): void {
     for (const socket of this.#stopped) if (!this.#waiting.has(socket) && !socket.destroyed) setReading(socket, true);
     this.#stopped.clear();
     this.#worked.clear();

@@ -7,7 +7,7 @@
  * In each iteration of the event loop, all callers share one allowance of time. Work that finds it used up waits for a
  * step. Steps run one after the other at the end of an iteration, and the team that has recently used least goes next.
  */
-import { afterTurn, type Clock, isRealTime, systemClock } from '../clock.ts';
+import { afterIteration, type Clock, isRealTime, systemClock } from '../clock.ts';
 import { memoize } from '../collections/memoize.ts';
 import { perThread } from '../collections/per-thread.ts';
 import { currentParty, isUrgentWork, serverTeam, unidentified, unverified } from './current-team.ts';
@@ -243,7 +243,7 @@ class ThreadTime {
     if (this.#isIterationPlanned) return;
     this.#isIterationPlanned = true;
     const plannedAtMs = this.#nowMs;
-    afterTurn(() => {
+    afterIteration(() => {
       this.#settle();
       this.#isIterationPlanned = false;
       this.#iteration += 1;

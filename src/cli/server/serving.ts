@@ -36,18 +36,18 @@ export async function runServer(
   { terminal, onReady, onFailure, stopping: given }: ServerRun,
 ): Promise<ExitCode> {
   const { startServer } = await import('../../server/start.ts');
-  const { LastingParts } = await import('../../server/lasting-parts.ts');
+  const { ProcessState } = await import('../../server/lasting-parts.ts');
   const stopping = given ?? stopSignal();
   await refuseOtherFileOwner(configured.directory);
   const options = await unlessStopped(withPeers(configured, stopping), stopping);
   if (options === undefined) return stoppedEarly(terminal);
   await using stack = new AsyncDisposableStack();
   const outer = await startManaged(stack, options);
-  const lasting = new LastingParts(options);
-  if (options.catalog !== undefined) lasting.store.keepVolumes(stack, stopping);
+  const processState = new ProcessState(options);
+  if (options.catalog !== undefined) processState.store.keepVolumes(stack, stopping);
   const start = async (wanted: ServerOptions): Promise<RunningServer | undefined> => {
     try {
-      return await unlessStopped(startServer({ ...wanted, ...outer, lasting }, { signal: stopping }), stopping);
+      return await unlessStopped(startServer({ ...wanted, ...outer, processState }, { signal: stopping }), stopping);
     } catch (error) {
       // A recovery needs the node's process, and the other members may need its vote.
       if (outer.managed !== undefined && isCopysetError(error, 'catalog.damaged'))

@@ -19,7 +19,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded, mapBounded } from '../../base/async/promises.ts';
 import { equalBytes, successor } from '../../base/bytes.ts';
-import { afterTurn } from '../../base/clock.ts';
+import { afterIteration } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { giveAtEnd, moveOut } from '../../base/memory/block-memory.ts';
 import { MiB } from '../../base/units.ts';
@@ -487,7 +487,7 @@ class Run {
   async #read(block: Parameters<Source['blocks']['read']>[0]): Promise<Uint8Array | undefined> {
     if (mayBeResident(block)) {
       // Without this wait, a long run of synchronous reads would hold up clients and the reads that need the disk.
-      await new Promise<void>(afterTurn);
+      await new Promise<void>(afterIteration);
       const resident = readResident(this.#source.blocks, block);
       if (resident !== undefined) return resident;
     }

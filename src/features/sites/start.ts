@@ -58,11 +58,11 @@ import { LinkSignals } from './protocol/link-signals.ts';
 import { BucketLogTrimmer } from './protocol/log/log-trimmer.ts';
 import { LogWriter } from './protocol/log/log-writer.ts';
 import { offerBucket } from './protocol/messages.ts';
-import type { SiteParts } from './protocol/parts.ts';
+import type { SiteDependencies } from './protocol/parts.ts';
 import type { PartnerOptions, Replication, ReplicationLimits, ReplicationOptions } from './replication.ts';
 import { Availability } from './requests/availability.ts';
 import { answerForwarded, forwardToHomes, refuseWhileStarting } from './requests/forward.ts';
-import { type GuardParts, guardCheckpoints, guardKeys, guardStore } from './requests/guard.ts';
+import { type GuardDependencies, guardCheckpoints, guardKeys, guardStore } from './requests/guard.ts';
 import { PairKeys } from './requests/pair-keys.ts';
 import { Announcer } from './requests/standby/announcer.ts';
 import { sendDataFirst } from './requests/standby/data-first.ts';
@@ -322,7 +322,11 @@ type ReplicationDependencies = ReplicationOptions & {
   readonly differences: DifferenceSender;
   readonly memoryBytes: number;
 };
-type Dependencies = GuardParts & { readonly links: Links; readonly sets: SetKeepers; readonly announcer: Announcer };
+type Dependencies = GuardDependencies & {
+  readonly links: Links;
+  readonly sets: SetKeepers;
+  readonly announcer: Announcer;
+};
 
 /** Implements the contract in replication.ts. */
 export function startReplication(options: ReplicationDependencies): Replication {
@@ -332,7 +336,7 @@ export function startReplication(options: ReplicationDependencies): Replication 
   const writer = new LogWriter({ kv, random, log, wallMs, signal: stopping.signal });
   const limits = { ...defaultLimits, ...options.limits };
   const onNewRoles = () => linking.wake();
-  const site: SiteParts = {
+  const site: SiteDependencies = {
     ...options,
     limits,
     writer,
@@ -401,7 +405,7 @@ export function startReplication(options: ReplicationDependencies): Replication 
   };
 }
 
-function withComponents(site: SiteParts, { memoryBytes, differences }: ReplicationDependencies): Dependencies {
+function withComponents(site: SiteDependencies, { memoryBytes, differences }: ReplicationDependencies): Dependencies {
   const deps = { ...site, intakes: new Intakes(site, { memoryBytes, differences: differences.mode }) };
   const senders = { sender: new DataSender(site), announcer: new Announcer(site) };
   const leases = new Leases(site);
@@ -461,7 +465,7 @@ function methodsOf(deps: Dependencies): PeerMethod[] {
   ];
 }
 
-async function requireGroup({ readGroup }: SiteParts, call: CallOptions): Promise<GroupView> {
+async function requireGroup({ readGroup }: SiteDependencies, call: CallOptions): Promise<GroupView> {
   const group = await readGroup(call);
   if (group !== undefined) return group;
   throw new CopysetError(

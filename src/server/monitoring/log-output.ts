@@ -10,7 +10,7 @@
 import { writeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import type { Writable } from 'node:stream';
-import { afterTurn, type Clock, systemClock } from '../../base/clock.ts';
+import { afterIteration, type Clock, systemClock } from '../../base/clock.ts';
 import { type AuditEntry, type AuditLog, type AuditQueue, auditLine } from '../../base/observe/audit.ts';
 import { AuditGate } from '../../base/observe/audit-gate.ts';
 import { serverTeam } from '../../base/teams/current-team.ts';
@@ -184,7 +184,7 @@ export class LogOutput implements AuditLog {
       this.#queues.delete(name);
       if (queue.lines.length > 0) this.#queues.set(name, queue);
       this.#release(name, queue, line);
-      if (++sent % linesPerIteration === 0) await new Promise<void>(afterTurn);
+      if (++sent % linesPerIteration === 0) await new Promise<void>(afterIteration);
     }
     this.#sending = undefined;
   }

@@ -13,7 +13,7 @@ import type { StatusAtEdge } from '../../contracts/admin/edge-service.ts';
 import { jobIssues } from '../../contracts/admin/failing-jobs.ts';
 import { type SystemDiskStatus, systemDiskIssues } from '../../contracts/admin/system-disk.ts';
 import { unreadLogIssues } from '../../contracts/admin/unread-log.ts';
-import type { ServiceParts } from '../../store/admin/service-parts.ts';
+import type { ServiceDependencies } from '../../store/admin/service-parts.ts';
 import { appendToAuditFile, freeBytesOfAuditFile } from '../../store/startup/directory/audit-file.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { issueMetric } from './issue-metric.ts';
@@ -43,7 +43,7 @@ export type MonitoringOptions = {
   readonly isEdge?: boolean;
   /** Runs the jobs that outlive the restarts of the store, such as those for managed etcd. */
   readonly outerRunner?: JobRunner | undefined;
-  readonly systemDisk?: ServiceParts['systemDisk'];
+  readonly systemDisk?: ServiceDependencies['systemDisk'];
 };
 
 export type Monitoring = {
@@ -56,14 +56,14 @@ export type Monitoring = {
   readonly traffic: TrafficHistory;
   readonly teams: TeamMeter;
   readonly runner: JobRunner;
-  readonly systemDisk: ServiceParts['systemDisk'];
+  readonly systemDisk: ServiceDependencies['systemDisk'];
   readonly failingJobs: () => readonly FailingJob[];
   /** Counts and logs an S3 request. */
   record(request: RequestRecord): void;
   /** Logs and shows why the start is delayed. Undefined means that it no longer is. */
   readonly waitFor: (reason: string | undefined, cause?: 'locked') => void;
   /** Makes every later scrape include the status that this service reports. */
-  show(service: AdminService, deps: ServiceParts): void;
+  show(service: AdminService, deps: ServiceDependencies): void;
   /** Makes every later scrape include the issues of this edge. */
   showEdge(status: () => Pick<StatusAtEdge, 'edge' | 'issues'>): void;
   close(): Promise<void>;
@@ -92,7 +92,7 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
   const countLocked = objectLockMetrics(metrics);
   const readProcess = processMetrics(metrics);
   const status = options.isEdge === true ? undefined : statusMetrics(metrics, clock);
-  let shown: readonly [AdminService, ServiceParts] | undefined;
+  let shown: readonly [AdminService, ServiceDependencies] | undefined;
   let statusAtEdge: Parameters<Monitoring['showEdge']>[0] | undefined;
   let disk: SystemDiskStatus | undefined;
   if (systemDisk !== undefined)
@@ -198,7 +198,7 @@ export type VolumeWatch = {
   readonly storage: Storage;
   /** The name of this node. Undefined for a store on one machine. */
   readonly node: string | undefined;
-  readonly volumeMonitor: ServiceParts['volumeMonitor'];
+  readonly volumeMonitor: ServiceDependencies['volumeMonitor'];
   readonly metrics: Metrics;
   readonly runner: JobRunner;
   readonly clock: Clock;
@@ -214,7 +214,7 @@ export function watchVolumes({ storage, node, volumeMonitor, metrics, runner, cl
 /** Returns the current state of each volume. A volume that an operator retired or drained does not count as failed. */
 function sightings(
   volumes: ReturnType<typeof volumesOf>,
-  volumeMonitor: ServiceParts['volumeMonitor'],
+  volumeMonitor: ServiceDependencies['volumeMonitor'],
 ): readonly Sighting[] {
   return volumes.flatMap(({ entry: { id, state } }): readonly Sighting[] => {
     const health = volumeMonitor.healthOf(id).state;

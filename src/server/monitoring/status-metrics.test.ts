@@ -7,14 +7,14 @@ import { systemClock } from '../../base/clock.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
 import { issue } from '../../contracts/admin/issues.ts';
 import type { Feature, Report } from '../../store/admin/feature.ts';
-import type { ServiceParts } from '../../store/admin/service-parts.ts';
+import type { ServiceDependencies } from '../../store/admin/service-parts.ts';
 import { statusMetrics } from './status-metrics.ts';
 
 const aboutSite = () => Promise.reject(new Error('only a few nodes may read the state of the site'));
 const clocks = { isWrong: () => false };
 
 /** The parts of a node that does not report the site, and whose features say this about the node. */
-async function depsWith(...reports: readonly Promise<Report>[]): Promise<ServiceParts> {
+async function depsWith(...reports: readonly Promise<Report>[]): Promise<ServiceDependencies> {
   const features = reports.map((report): Feature => ({ service: {}, report: aboutSite, ownReport: () => report }));
   const deps = {
     storage: await startMemoryStorage({ volumes: 3 }),
@@ -31,14 +31,14 @@ async function depsWith(...reports: readonly Promise<Report>[]): Promise<Service
     features,
     serving: () => 'serving',
   };
-  return deps as unknown as ServiceParts;
+  return deps as unknown as ServiceDependencies;
 }
 
-async function depsOfReporter(...reports: readonly Promise<Report>[]): Promise<ServiceParts> {
+async function depsOfReporter(...reports: readonly Promise<Report>[]): Promise<ServiceDependencies> {
   return {
     ...(await depsWith(...reports)),
     cluster: { name: 'node1', nodes: [{ name: 'node1', isLive: true, heartbeat: {}, lease: {} }], clocks },
-  } as unknown as ServiceParts;
+  } as unknown as ServiceDependencies;
 }
 
 test('every node exports the faults that no other node can see', async () => {
@@ -69,7 +69,10 @@ test('a catalog that hangs hides no issue that the node knows without it', async
   const time = new SimTime();
   const hanging = new Promise<never>(() => undefined);
   const rival = Promise.resolve({ fields: {}, issues: [issue('site.duplicate', {}, 'This site is running twice.')] });
-  const deps = { ...(await depsOfReporter(hanging, rival)), catalogScrubber: { knowsDamage: true } } as ServiceParts;
+  const deps = {
+    ...(await depsOfReporter(hanging, rival)),
+    catalogScrubber: { knowsDamage: true },
+  } as ServiceDependencies;
   const gauges = statusMetrics(new MetricRegistry(), time.clock());
   await time.run(gauges.refresh({ status: () => hanging, listBuckets: () => hanging }, deps), 10_000, 'a scrape');
   expect(gauges.issues().map(({ code }) => code)).toEqual(['site.duplicate', 'catalog.damaged']);

@@ -27,7 +27,7 @@ import { defineLinks, defineRoles, defineVerifications } from '../../features/si
 import { defineUndo } from '../../features/sites/admin/metrics/undo-metrics.ts';
 import { defineTargets } from '../../features/targets/metrics.ts';
 import type { Report, StatusGauge } from '../../store/admin/feature.ts';
-import type { ServiceParts } from '../../store/admin/service-parts.ts';
+import type { ServiceDependencies } from '../../store/admin/service-parts.ts';
 import { knownIssues, ownPartOf, ownReports } from '../../store/admin/status/own-status.ts';
 import { reportsSite } from '../../store/cluster/assign-work.ts';
 import type { Storage } from '../../store/startup/storage.ts';
@@ -43,7 +43,7 @@ const maxLateMs = 120_000;
 
 type StatusMetrics = {
   /** Call this before each scrape. It never rejects. */
-  refresh(service: Pick<AdminService, 'status' | 'listBuckets'>, deps: ServiceParts): Promise<void>;
+  refresh(service: Pick<AdminService, 'status' | 'listBuckets'>, deps: ServiceDependencies): Promise<void>;
   /** The problems and warnings that the last refresh has found. */
   issues(): readonly ExportedIssue[];
 };
@@ -100,7 +100,7 @@ function statusReader(clock: Clock) {
   const readOwn = ownReader(clock);
   return async (
     service: Pick<AdminService, 'status' | 'listBuckets'>,
-    deps: ServiceParts,
+    deps: ServiceDependencies,
   ): Promise<Reading & { readonly isComplete: boolean }> => {
     const { cluster } = deps;
     if (cluster !== undefined && !reportsSite(cluster.nodes, cluster.name)) return readOwn(deps, statusTimeoutMs);
@@ -116,7 +116,7 @@ function statusReader(clock: Clock) {
 /** Returns a function that reads what only this node can see. A part that hangs or fails hides no other part. */
 function ownReader(clock: Clock) {
   const readers = new Map<number, ReturnType<typeof patientReader<Report>>>();
-  return async (deps: ServiceParts, timeoutMs: number) => {
+  return async (deps: ServiceDependencies, timeoutMs: number) => {
     const results = await Promise.all(
       ownReports(deps).map((read, at) => readers.getOrInsertComputed(at, () => patientReader(clock))(read, timeoutMs)),
     );

@@ -10,7 +10,7 @@
  * The body of an object or part stays in the client's thread, which fills its blocks (fills.ts). A download borrows
  * pieces (lent-pieces.ts). Only a forwarded request and its reply are streamed as copies (forwarded-bodies.ts).
  */
-import { afterTurn } from '../../base/clock.ts';
+import { afterIteration } from '../../base/clock.ts';
 import { CopysetError, type ErrorCode, type ErrorDetails, toCopysetError } from '../../base/errors.ts';
 import type { BlockSpace, Filled, FillRule } from '../../store/object/fill/contract.ts';
 import type { Announcement, HashClaim, ObjectInfo, ObjectReader } from '../../store/object/store.ts';
@@ -311,7 +311,7 @@ export class Outbox<M> implements Sender<M> {
 
   /** Queues a message. The `transferred` memory then belongs to the receiver, and this thread must not use it again. */
   add(message: M, transferred: readonly ArrayBuffer[] = []): void {
-    if (this.#messages.length === 0) afterTurn(() => this.#flush());
+    if (this.#messages.length === 0) afterIteration(() => this.#flush());
     this.#messages.push(message);
     this.#transferred.push(...transferred);
   }

@@ -40,7 +40,7 @@ import { encryptionProblems, encryptionService, encryptionStatus, keyReport } fr
 import { rootKeyProblems } from './keys/replace-root-key.ts';
 import { roleService } from './keys/role-service.ts';
 import { nodeService } from './nodes/node-service.ts';
-import type { ServiceParts } from './service-parts.ts';
+import type { ServiceDependencies } from './service-parts.ts';
 import { checkTier, tierWarnings } from './status/cache-warnings.ts';
 import { withCatalogDamage } from './status/catalog-damage.ts';
 import { locateMembers } from './status/catalog-machines.ts';
@@ -78,7 +78,7 @@ import { followRepair } from './volumes/wait-for-repair.ts';
 /** A scrub that an operator requests runs without pauses, because the operator is waiting for the result. */
 const fullSpeed = { restWhenBusy: 0, restWhenIdle: 0, maxRestMs: 0 };
 
-export function createAdminService(deps: ServiceParts) {
+export function createAdminService(deps: ServiceDependencies) {
   const { storage, jobs } = deps;
   const follow = (request: JobRequest, work: (job: JobControl) => Promise<void>, options: CallOptions = {}) =>
     jobs.follow(jobs.start(request, work), options);
@@ -149,7 +149,7 @@ type Surveys = {
 };
 
 /** A status needs dozens of reads, and matters most when the catalog is slow. So independent parts run concurrently. */
-async function storeStatus(deps: ServiceParts, surveys: Surveys, options: CallOptions): Promise<StoreStatus> {
+async function storeStatus(deps: ServiceDependencies, surveys: Surveys, options: CallOptions): Promise<StoreStatus> {
   const { storage, volumeMonitor, catalog } = deps;
   await deps.cluster?.refresh(options);
   const [byNode, members, volumes] = await Promise.all([
@@ -231,7 +231,7 @@ type DataSources = Pick<SiteFacts, 'volumes' | 'members'> & {
 };
 
 /** Reads the part of `status` about the stored blocks, and the failures that they survive. */
-async function dataHealth(deps: ServiceParts, { space }: Surveys, sources: DataSources, options: CallOptions) {
+async function dataHealth(deps: ServiceDependencies, { space }: Surveys, sources: DataSources, options: CallOptions) {
   const { losses } = deps;
   const { storage } = deps;
   const { volumes, members, byNode } = sources;
@@ -261,7 +261,7 @@ type HealthSources = {
 };
 
 /** The part of `status` about lifecycle rules, encryption and cache tiers. */
-async function serviceHealth(deps: ServiceParts, { passes, reports }: HealthSources, options: CallOptions) {
+async function serviceHealth(deps: ServiceDependencies, { passes, reports }: HealthSources, options: CallOptions) {
   const lifecycle = await lifecycleHealth({ ...deps.storage.context, clock: deps.date.steady }, passes, options);
   const encryption = await encryptionStatus(deps, options);
   const cacheTiers = await Promise.all(deps.tiers.map(checkTier));
@@ -313,7 +313,7 @@ type SiteFacts = {
 };
 
 async function siteStatus(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   { volumes, members, question, reports }: SiteFacts,
   options: CallOptions,
 ): Promise<SiteStatus | undefined> {
@@ -333,7 +333,7 @@ async function siteStatus(
 }
 
 function siteIssues(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   { database, volumes, endpoint, nodes = [] }: Pick<StoreStatus, 'database' | 'volumes' | 'endpoint' | 'nodes'>,
   reports: ReadonlyMap<string, NodeReport>,
 ): Issue[] {
@@ -364,7 +364,11 @@ async function missedBlocks(storage: Storage, volumes: readonly VolumeStatus[], 
 
 type ScrubRequest = { readonly volume?: string | undefined; readonly deep?: boolean | undefined };
 
-async function scrubAndRepair(deps: ServiceParts, { volume, deep }: ScrubRequest, job: JobControl): Promise<void> {
+async function scrubAndRepair(
+  deps: ServiceDependencies,
+  { volume, deep }: ScrubRequest,
+  job: JobControl,
+): Promise<void> {
   const only = volume === undefined ? undefined : findRegistered(deps.storage, volume).entry.id;
   const uncounted = { ...job, expect: () => undefined, advance: () => undefined };
   const verification = only === undefined ? await deps.catalogScrubber.scrub(uncounted) : undefined;

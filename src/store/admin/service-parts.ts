@@ -30,7 +30,7 @@ import type { Storage } from '../startup/storage.ts';
 import type { ParseRules } from './buckets/lifecycle-service.ts';
 import type { Feature } from './feature.ts';
 
-export type ServiceParts = {
+export type ServiceDependencies = {
   /** In a site with managed etcd, all nodes that have joined, including those that have never started. */
   readonly admittedNodes?: () => readonly SiteNode[];
   /** `admittedNodes` is up to a second old unless this is called. */

@@ -3,7 +3,7 @@
  * skipped until it answers a probe. The first probe starts at once, so a server that was only busy is soon used again.
  */
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
-import { afterTurn, type Clock, deadline } from '../../base/clock.ts';
+import { afterIteration, type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { Log } from '../../base/observe/log.ts';
 
@@ -125,7 +125,7 @@ export class ServerHealth {
     while (this.#waiting.size > 0) {
       await clock.sleep(timeoutMs / 5, { signal: closing }).catch(throwIfBug);
       // If this process was busy, replies may be waiting in the socket. Process them before judging the server.
-      await new Promise<void>(afterTurn);
+      await new Promise<void>(afterIteration);
       const [nowMs, received] = [clock.monotonicMs(), receivedBytes()];
       if (received !== before) this.#quietSinceMs = nowMs;
       before = received;

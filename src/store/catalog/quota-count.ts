@@ -48,7 +48,7 @@ export async function planNote(
   { added, removed, stamps }: NotedChange,
   call: CallOptions,
 ) {
-  const key = quotaNoteKey(bucket.id, stamps?.nodeNumber ?? 0, stamps?.nextTurn(notesPerNode) ?? 0);
+  const key = quotaNoteKey(bucket.id, stamps?.nodeNumber ?? 0, stamps?.nextIndex(notesPerNode) ?? 0);
   const previous = await readRecord(kv, quotaNoteCodec, key, call);
   const noted = (version: VersionRecord) => ({ key: versionKey(bucket.id, version), ...counted(version) });
   const note = { serial: (previous?.record.serial ?? 0) + 1, added: added.map(noted), removed: removed.map(noted) };

@@ -81,7 +81,7 @@ export async function planUsage(
   const shares = await chooseShares(kv, { bucket: bucket.id, bytes: change.bytes, stamps }, refuseIfFull, options);
   // The quota was removed after the bucket was read. A commit that expects the old record of the bucket will fail.
   if (shares.length === 0) return noUpdate;
-  const first = (stamps?.nextTurn(quotaShareCount) ?? 0) % shares.length;
+  const first = (stamps?.nextIndex(quotaShareCount) ?? 0) % shares.length;
   const records = shares.map(({ record }) => record);
   const changed = applyChange(records, change, first) ?? (mayExceed ? exceed(records, change) : undefined);
   if (changed === undefined) throw new CopysetError('bug', 'the chosen shares of a quota lack the needed space');

@@ -138,7 +138,7 @@ export class Stamps {
    * round-robin, so that concurrent ones get different records. Nodes take steps of different sizes, so that two do not
    * keep colliding.
    */
-  nextTurn(count: number): number {
+  nextIndex(count: number): number {
     return (this.nodeNumber + this.#iterations++ * (2 * this.nodeNumber + 1)) % count;
   }
 }

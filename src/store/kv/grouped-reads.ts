@@ -4,7 +4,7 @@
  * get the places in a group round-robin.
  */
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
-import { afterTurn } from '../../base/clock.ts';
+import { afterIteration } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { currentParty, runForTeam, serverTeam } from '../../base/teams/current-team.ts';
 
@@ -27,7 +27,7 @@ export class GroupedReads<Query, Answer> {
   }
 
   async read(query: Query, { signal }: CallOptions): Promise<Answer> {
-    if (this.#waiting.size === 0) afterTurn(() => runForTeam(serverTeam, () => this.#send()));
+    if (this.#waiting.size === 0) afterIteration(() => runForTeam(serverTeam, () => this.#send()));
     const team = currentParty();
     const own = this.#waiting.getOrInsertComputed(team, () => new Set());
     if (own.size >= maxWaitingOfTeam) throw new CopysetError('busy', `${own.size} reads wait for the catalog`);
@@ -64,7 +64,7 @@ export class GroupedReads<Query, Answer> {
     this.#calls += 1;
     await this.#settle(group);
     this.#calls -= 1;
-    if (this.#waiting.size > 0) afterTurn(() => this.#send());
+    if (this.#waiting.size > 0) afterIteration(() => this.#send());
   }
 
   /** A group whose answer is too large is read in halves, so that no read fails because of the others. */

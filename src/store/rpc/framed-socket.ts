@@ -5,7 +5,7 @@
  */
 import type { Socket } from 'node:net';
 import { totalBytes } from '../../base/bytes.ts';
-import { afterTurn, type Clock } from '../../base/clock.ts';
+import { afterIteration, type Clock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { hold } from '../../base/memory/block-memory.ts';
 import { readInto } from '../../base/socket-handle.ts';
@@ -115,7 +115,7 @@ export class FramedSocket {
     this.#hasSent = true;
     if (this.#isWriting) return;
     this.#isWriting = true;
-    afterTurn(() => this.#writeBatch());
+    afterIteration(() => this.#writeBatch());
   }
 
   /** Removes a frame from the queue and calls its `onDone`, unless the socket already has a part of it. */

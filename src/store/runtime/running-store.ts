@@ -12,7 +12,7 @@ import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { ServerAccount } from '../access/credentials.ts';
 import { createAdminService } from '../admin/admin-service.ts';
 import type { Feature, Host } from '../admin/feature.ts';
-import type { ServiceParts } from '../admin/service-parts.ts';
+import type { ServiceDependencies } from '../admin/service-parts.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { disksByNode } from '../cluster/lost-nodes.ts';
 import { startLifecycle } from '../maintenance/lifecycle.ts';
@@ -193,7 +193,7 @@ export class RunningStore {
       saveRootKey: rootKeySaver(this.#options),
       admittedNodes: () => managed?.file.record.nodes ?? [],
       refreshAdmittedNodes: async (call) => managed && refreshSiteFile(managed, call),
-    } satisfies Partial<ServiceParts>;
+    } satisfies Partial<ServiceDependencies>;
   }
 
   /** The code for managed etcd is loaded on demand, because its libraries delay the start. */
@@ -206,7 +206,7 @@ export class RunningStore {
   }
 
   /** Returns the admin service of the store and its features. It says what to do if the catalog is missing. */
-  adminService(deps: ServiceParts, ofFeatures: FeatureOperations) {
+  adminService(deps: ServiceDependencies, ofFeatures: FeatureOperations) {
     const service: AdminService = { ...createAdminService(deps), ...ofFeatures };
     return { service, withAdvice: explainInStatus(this.#options.managed, service) };
   }
@@ -228,7 +228,7 @@ export class RunningStore {
   }
 }
 
-type KeyShares = NonNullable<ServiceParts['keyShares']>;
+type KeyShares = NonNullable<ServiceDependencies['keyShares']>;
 
 /** The operations of the admin API that the store does not implement itself. */
 type FeatureOperations = Omit<AdminService, keyof ReturnType<typeof createAdminService>>;

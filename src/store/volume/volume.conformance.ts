@@ -3,7 +3,7 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { copyInto, equalBytes } from '../../base/bytes.ts';
-import { afterTurn, systemClock } from '../../base/clock.ts';
+import { afterIteration, systemClock } from '../../base/clock.ts';
 import { BlockMemory, give } from '../../base/memory/block-memory.ts';
 import { pick, seededRandom } from '../../base/random.ts';
 import { addressKey, type BlockAddress, compareAddresses } from '../../contracts/storage/block-address.ts';
@@ -120,7 +120,7 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
         copyInto(bytes, block.payload[0] as Uint8Array);
         const caller = new AbortController();
         const put = Promise.allSettled([volume.put({ ...block, payload: [bytes] }, { signal: caller.signal })]);
-        for (let iteration = 0; iteration < iterations; iteration++) await new Promise<void>(afterTurn);
+        for (let iteration = 0; iteration < iterations; iteration++) await new Promise<void>(afterIteration);
         caller.abort();
         await put;
         give(bytes);
@@ -271,7 +271,7 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
         for (const iterations of [0, 1, 2, 5]) {
           await volume.put(block);
           const deleting = volume.delete(address, { token: await volume.deleteToken() });
-          for (let iteration = 0; iteration < iterations; iteration++) await new Promise<void>(afterTurn);
+          for (let iteration = 0; iteration < iterations; iteration++) await new Promise<void>(afterIteration);
           const kept = await volume.stat(address, { keep: true });
           expect(await deleting).toBe(kept === undefined);
           expect(await volume.stat(address)).toEqual(kept);

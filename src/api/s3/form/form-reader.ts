@@ -7,7 +7,7 @@ import type { Readable } from 'node:stream';
 import { Busboy } from '@fastify/busboy';
 import { Steps } from '../../../base/async/steps.ts';
 import { concatBytes, fromUtf8 } from '../../../base/bytes.ts';
-import { afterTurn } from '../../../base/clock.ts';
+import { afterIteration } from '../../../base/clock.ts';
 import { type ByteSource, byteSourceOf, type PooledBuffer, unpooled } from '../../../base/streams/byte-source.ts';
 import { copiesOf } from '../../../base/streams/byte-stages.ts';
 import { KiB } from '../../../base/units.ts';
@@ -129,7 +129,7 @@ export class FormReader {
 
 /** The parser does no I/O, so it has reported everything by the end of this iteration of the event loop. */
 function parserIsIdle(): Promise<void> {
-  return new Promise(afterTurn);
+  return new Promise(afterIteration);
 }
 
 function toField({ name, pieces }: Part): Field {

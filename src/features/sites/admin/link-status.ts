@@ -24,7 +24,7 @@ import { warnAboutBacklogs } from '../link/backlog-warnings.ts';
 import { pendingOf } from '../link/record-progress.ts';
 import { releasesLostStandby } from '../protocol/core/change-roles.ts';
 import { isInLog, type SourceState } from '../protocol/log/trim-log.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { remedyOf } from '../protocol/problems.ts';
 import { isSilent } from '../roles/link-reports.ts';
 import type { SetKeepers } from '../roles/sets/set-keepers.ts';
@@ -34,7 +34,7 @@ import { readResults } from './verify/results.ts';
 const bucketsAtOnce = 16;
 
 export async function readStatus(
-  deps: SiteParts,
+  deps: SiteDependencies,
   keepers: SetKeepers,
   options: CallOptions,
 ): Promise<BucketReplicationStatus[]> {
@@ -83,7 +83,7 @@ function problemOfStandby({ bucket, reports }: Source, links: readonly LinkStatu
   return issue('arbiter.failed', { site, buckets: [bucket.name] }, `Site ${site} reports: ${problem}`);
 }
 
-function problemOf(deps: SiteParts, bucket: ReplicatedBucket, links: readonly LinkStatus[]): Issue | undefined {
+function problemOf(deps: SiteDependencies, bucket: ReplicatedBucket, links: readonly LinkStatus[]): Issue | undefined {
   const { home, self, hold } = bucket.sites;
   const about = { site: home, buckets: [bucket.name] };
   if (hold === 'restored') {
@@ -106,7 +106,7 @@ function problemOf(deps: SiteParts, bucket: ReplicatedBucket, links: readonly Li
   );
 }
 
-function whyNoFailover({ arbiter }: SiteParts, { sites }: ReplicatedBucket): string {
+function whyNoFailover({ arbiter }: SiteDependencies, { sites }: ReplicatedBucket): string {
   const { self, standby, failsOverAutomatically } = sites;
   const refusal = 'This site will not take over by itself, because';
   if (arbiter === undefined) return `${refusal} without an arbiter it cannot tell a failure from a cut link.`;
@@ -119,7 +119,7 @@ function whyNoFailover({ arbiter }: SiteParts, { sites }: ReplicatedBucket): str
 type Source = Omit<SourceState, 'head'> & { readonly head: SourceState['head'] | undefined };
 
 async function readSource(
-  { context: { kv } }: SiteParts,
+  { context: { kv } }: SiteDependencies,
   bucket: ReplicatedBucket,
   options: CallOptions,
 ): Promise<Source> {
@@ -128,7 +128,7 @@ async function readSource(
   return { bucket, reports, head: await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), options) };
 }
 
-function linksFrom({ wallMs }: SiteParts, source: Source) {
+function linksFrom({ wallMs }: SiteDependencies, source: Source) {
   const { bucket, reports } = source;
   const head = source.head?.record;
   return readersOf(bucket.sites).map((to) => {
@@ -140,7 +140,7 @@ function linksFrom({ wallMs }: SiteParts, source: Source) {
   });
 }
 
-async function linksTo({ context, wallMs }: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
+async function linksTo({ context, wallMs }: SiteDependencies, bucket: ReplicatedBucket, options: CallOptions) {
   const { self: to, isIncomplete } = bucket.sites;
   const links: LinkStatus[] = [];
   for (const from of sourcesOf(bucket.sites)) {

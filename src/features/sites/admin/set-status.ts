@@ -8,7 +8,7 @@ import {
 } from '../../../contracts/admin/replication-status.ts';
 import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { setOf } from '../protocol/core/sets.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { isReady, membersOf, readSets } from '../roles/sets/records.ts';
 import type { SetKeepers } from '../roles/sets/set-keepers.ts';
 
@@ -16,7 +16,7 @@ type Standing = { readonly standby: BucketReplicationStatus['standby']; readonly
 type OwnSet = { readonly isReady: boolean; readonly lagging: readonly ReplicatedBucket[] };
 
 export async function judgeSets(
-  deps: SiteParts,
+  deps: SiteDependencies,
   keepers: SetKeepers,
   buckets: readonly ReplicatedBucket[],
   options: CallOptions,

@@ -22,13 +22,13 @@ import { type Announced, allParts, earlyPartsMs, partCodec, removeParts } from '
 import { type PlacedRef, walkContent } from '../../../store/object/content/manifest.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import type { SizedContent } from '../../../store/object/standby-transfer.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import type { Carrier, Delivery, StoredBase, Task, TaskReport, Whole } from './carrier.ts';
 import type { CarrierPool } from './carrier-pool.ts';
 import { minChargedBytes } from './download.ts';
 import { announcedPartsOf, idOfTasks } from './early-parts.ts';
 import type { Block } from './store-block.ts';
-import { Turns } from './turns.ts';
+import { FairQueue } from './turns.ts';
 
 export type Order = Delivery & {
   /** The content names the placement class that it has in the source. */
@@ -78,7 +78,7 @@ export class Intake {
   readonly #isSpaceNeeded: () => boolean;
   readonly #carrier: Carrier;
   /** A turn ends only with its slowest block. With twice its window, a carrier does not run dry meanwhile. */
-  readonly #turns = new Turns(() => 2 * this.pool.windowBytes);
+  readonly #queue = new FairQueue(() => 2 * this.pool.windowBytes);
   readonly #announcements = new Semaphore('announced parts', 1, maxAnnouncements);
   /** Small contents share their connections with the links, so they must not fill them. */
   readonly #smallBytes = new Semaphore('small objects for a standby', 8 * MiB, Number.POSITIVE_INFINITY);
@@ -91,7 +91,7 @@ export class Intake {
   /** An announcement takes another way than the log, so it can arrive after the end of its upload. */
   readonly #endedUploads = new BoundedMap<UploadId, true>(maxAnnouncements);
 
-  constructor({ context, isSpaceNeeded }: SiteParts, carrier: Carrier, pool: CarrierPool) {
+  constructor({ context, isSpaceNeeded }: SiteDependencies, carrier: Carrier, pool: CarrierPool) {
     this.#context = context;
     this.#isSpaceNeeded = isSpaceNeeded;
     this.#carrier = carrier;
@@ -193,10 +193,10 @@ export class Intake {
     try {
       for await (const batch of this.#batchesOf(job)) {
         const bytes = batch.reduce((sum, block) => sum + chargeOf(block), 0);
-        const endTurn = await this.#turns.take(job.announced === undefined ? job.bucketId : undefined, bytes, job);
-        if (failure !== undefined) endTurn();
+        const release = await this.#queue.take(job.announced === undefined ? job.bucketId : undefined, bytes, job);
+        if (failure !== undefined) release();
         if (failure !== undefined) break;
-        void batches.track(this.#carryBatch(job, batch).catch(noteFailure).finally(endTurn));
+        void batches.track(this.#carryBatch(job, batch).catch(noteFailure).finally(release));
       }
       if (failure === undefined) job.onDealt?.();
     } finally {

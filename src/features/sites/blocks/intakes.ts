@@ -2,7 +2,7 @@
 import { type CallOptions, LinkedAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import type { DifferenceMode } from './answer.ts';
 import { Carrier, maxSmallBytes, type Task, type Whole } from './carrier.ts';
 import { type CarrierCalls, CarrierPool } from './carrier-pool.ts';
@@ -11,7 +11,7 @@ import { type AnnouncedOrder, Intake, type Order } from './intake.ts';
 import { LinkBucket, type Payment } from './limit.ts';
 import { WindowMemory } from './window.ts';
 
-export type BlockDependencies = SiteParts & { readonly intakes: Intakes };
+export type BlockDependencies = SiteDependencies & { readonly intakes: Intakes };
 
 type IntakeSettings = {
   /** The option `memory-bytes`. The windows get a share of it. */
@@ -25,7 +25,7 @@ type Announcement = { readonly orders: readonly AnnouncedOrder[]; readonly mayWa
 type Work<Q, A> = (request: Q, options: CallOptions) => Promise<A>;
 
 export class Intakes {
-  readonly #deps: SiteParts;
+  readonly #deps: SiteDependencies;
   /** The bytes of blocks that this process has received from each site. */
   readonly receivedBytes = new Map<string, number>();
   readonly #differences: DifferenceMode;
@@ -41,7 +41,7 @@ export class Intakes {
   readonly #receive: Work<Order, void>;
   readonly #announce: Work<Announcement, void>;
 
-  constructor(deps: SiteParts, { memoryBytes, differences }: IntakeSettings) {
+  constructor(deps: SiteDependencies, { memoryBytes, differences }: IntakeSettings) {
     this.#deps = deps;
     this.#differences = differences;
     this.#memory = new WindowMemory(memoryBytes);

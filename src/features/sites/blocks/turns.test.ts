@@ -1,20 +1,20 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
-import { Turns } from './turns.ts';
+import { FairQueue } from './turns.ts';
 
 /** Returns turns whose capacity is taken, and the function that frees it. */
-async function fullTurns() {
-  const turns = new Turns(() => 1);
-  await turns.take('other' as BucketId, 1, {});
-  return { turns, free: await turns.take('other' as BucketId, 1, {}) };
+async function fullQueue() {
+  const queue = new FairQueue(() => 1);
+  await queue.take('other' as BucketId, 1, {});
+  return { queue, free: await queue.take('other' as BucketId, 1, {}) };
 }
 
 test('buckets share the link by bytes, and work without a bucket comes last', async () => {
-  const { turns, free } = await fullTurns();
+  const { queue, free } = await fullQueue();
   const order: string[] = [];
   const take = async (bucket: string | undefined, bytes: number) => {
-    const end = await turns.take(bucket as BucketId | undefined, bytes, {});
+    const end = await queue.take(bucket as BucketId | undefined, bytes, {});
     order.push(bucket?.charAt(0) ?? '-');
     await nextIteration();
     end();
@@ -28,10 +28,10 @@ test('buckets share the link by bytes, and work without a bucket comes last', as
 });
 
 test('an aborted wait gives its turn to the next, even if it has just been granted', async () => {
-  const { turns, free } = await fullTurns();
+  const { queue, free } = await fullQueue();
   const abort = new AbortController();
-  const aborted = turns.take('first' as BucketId, 1, abort);
-  const next = turns.take('second' as BucketId, 1, {});
+  const aborted = queue.take('first' as BucketId, 1, abort);
+  const next = queue.take('second' as BucketId, 1, {});
   free();
   abort.abort();
   await aborted.then(
@@ -42,8 +42,8 @@ test('an aborted wait gives its turn to the next, even if it has just been grant
 });
 
 test('a bucket does not wait for work without a bucket that is running', async () => {
-  const turns = new Turns(() => 1);
-  for (const _ of [1, 2]) await turns.take(undefined, 1, {});
-  const first = await Promise.race([turns.take('bucket' as BucketId, 1, {}), nextIteration('it waits')]);
+  const queue = new FairQueue(() => 1);
+  for (const _ of [1, 2]) await queue.take(undefined, 1, {});
+  const first = await Promise.race([queue.take('bucket' as BucketId, 1, {}), nextIteration('it waits')]);
   expect(first).toBeTypeOf('function');
 });

@@ -9,19 +9,19 @@ import type { BucketId } from '../../../contracts/storage/ids.ts';
 type Waiter = { readonly start: number; readonly bytes: number; readonly grant: () => void };
 
 /** A second turn runs beside one of any size, so that the link is busy while the first one is being stored. */
-const minTurns = 2;
+const minPermits = 2;
 const maxBuckets = 4_096;
 
-export class Turns {
+export class FairQueue {
   readonly #capacityBytes: () => number;
   /** The callers limit this queue: each link, each write of the home and the announcements wait here at most once. */
   readonly #waiters = new Set<Waiter>();
   /** Where each bucket's last turn ends, on a scale of bytes that all buckets share. */
   readonly #ends = new BoundedMap<BucketId, number>(maxBuckets);
   #position = 0;
-  readonly #all = { turns: 0, bytes: 0 };
+  readonly #all = { permits: 0, bytes: 0 };
   /** A bucket counts only these, so it never waits for the end of work that was begun in idle time. */
-  readonly #ofBuckets = { turns: 0, bytes: 0 };
+  readonly #ofBuckets = { permits: 0, bytes: 0 };
 
   constructor(capacityBytes: () => number) {
     this.#capacityBytes = capacityBytes;
@@ -53,7 +53,7 @@ export class Turns {
     while (this.#waiters.size > 0) {
       const next = this.#waiters.values().reduce((first, each) => (each.start < first.start ? each : first));
       const running = next.start === Infinity ? this.#all : this.#ofBuckets;
-      if (running.turns >= minTurns && running.bytes >= this.#capacityBytes()) return;
+      if (running.permits >= minPermits && running.bytes >= this.#capacityBytes()) return;
       this.#waiters.delete(next);
       if (next.start !== Infinity) this.#position = next.start;
       this.#count(next, 1);
@@ -63,7 +63,7 @@ export class Turns {
 
   #count({ start, bytes }: Waiter, sign: 1 | -1): void {
     for (const running of start === Infinity ? [this.#all] : [this.#all, this.#ofBuckets]) {
-      running.turns += sign;
+      running.permits += sign;
       running.bytes += sign * bytes;
     }
   }

@@ -7,7 +7,7 @@ import { type LinkReport, type ReplicatedBucket, readersOf } from '../../../stor
 import { largestBeyond, warningRatio } from '../protocol/core/largest.ts';
 import { isAwaitedStandby, ticketOf } from '../protocol/core/roles.ts';
 import { isInLog, maxSilenceMs, neededBytes, type SourceState, unreadBytes } from '../protocol/log/trim-log.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { isSilent } from '../roles/link-reports.ts';
 
 type Backlog = {
@@ -19,7 +19,7 @@ type Backlog = {
 };
 
 /** Returns the warnings by the names of their buckets. They contain no sizes, so that the status can group them. */
-export function warnAboutBacklogs(deps: SiteParts, sources: readonly SourceState[]): Map<string, Issue[]> {
+export function warnAboutBacklogs(deps: SiteDependencies, sources: readonly SourceState[]): Map<string, Issue[]> {
   const sizes = new Map(sources.map((source) => [source, neededBytes(source)]));
   const largest = new Set(largestBeyond(sizes, deps.limits.maxLogBytes * warningRatio));
   const warnings = new Map<string, Issue[]>();
@@ -37,7 +37,7 @@ export function warnAboutBacklogs(deps: SiteParts, sources: readonly SourceState
   return warnings;
 }
 
-function describeRisk(deps: SiteParts, backlog: Backlog): Issue[] {
+function describeRisk(deps: SiteDependencies, backlog: Backlog): Issue[] {
   const { bucket, report } = backlog;
   const risk = riskOfTombstones(deps, backlog) ?? riskOfLog(deps, backlog);
   if (risk === undefined) return [];
@@ -47,7 +47,10 @@ function describeRisk(deps: SiteParts, backlog: Backlog): Issue[] {
   return [issue('replication.backlog_large', { site: report.site, buckets: [bucket.name] }, text)];
 }
 
-function riskOfTombstones({ limits }: SiteParts, { bucket: { sites }, head, report }: Backlog): string | undefined {
+function riskOfTombstones(
+  { limits }: SiteDependencies,
+  { bucket: { sites }, head, report }: Backlog,
+): string | undefined {
   const removals = head.end.removals - (report.applied ?? head.end).removals;
   const isWriter = ticketOf(sites, report.site) !== undefined;
   const outcome = 'Unless you raise that limit, they will be dropped, and the site may have to rejoin.';
@@ -60,7 +63,10 @@ function riskOfTombstones({ limits }: SiteParts, { bucket: { sites }, head, repo
   return `The tombstones that it lacks exceed half of max-log-changes. ${outcome}`;
 }
 
-function riskOfLog({ limits, wallMs }: SiteParts, { bucket, head, report, isInTheWay }: Backlog): string | undefined {
+function riskOfLog(
+  { limits, wallMs }: SiteDependencies,
+  { bucket, head, report, isInTheWay }: Backlog,
+): string | undefined {
   if (unreadBytes(report, head) === 0) return undefined;
   const { site, applied = head.end, contactMs = wallMs() } = report;
   const outcome = 'its log will be dropped, and it will have to scan the bucket.';
@@ -71,7 +77,7 @@ function riskOfLog({ limits, wallMs }: SiteParts, { bucket, head, report, isInTh
   return `When it has been silent for ${maxSilenceMs / dayMs} days, ${outcome}`;
 }
 
-function describeLoss({ wallMs }: SiteParts, { bucket: { name }, head, report }: Backlog): Issue[] {
+function describeLoss({ wallMs }: SiteDependencies, { bucket: { name }, head, report }: Backlog): Issue[] {
   const { site, applied, droppedTo } = report;
   const warn = (text: string) => [issue('replication.backlog_dropped', { site, buckets: [name] }, text)];
   if (droppedTo !== undefined)

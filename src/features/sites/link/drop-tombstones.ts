@@ -41,7 +41,7 @@ import { withRetriedReads } from '../../../store/kv/retried-reads.ts';
 import { largestBeyond, warningRatio } from '../protocol/core/largest.ts';
 import { isAwaitedStandby, ticketOf } from '../protocol/core/roles.ts';
 import { lookUpVersions } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { askAbout, ignorePassing } from '../roles/agree.ts';
 import { catchUpWith } from '../roles/catch-up.ts';
 import { changeReport } from '../roles/link-reports.ts';
@@ -65,7 +65,7 @@ type Rules = { readonly keepMs: number; readonly waitsForFollowers: boolean };
 type Remainder = { bytes: number; lackedBytes: number; lastRevision: Revision };
 
 /** Resolves with whether the tombstones were close to their limit after the old ones had been dropped. */
-export async function dropAllTombstones(deps: SiteParts, options: CallOptions): Promise<boolean> {
+export async function dropAllTombstones(deps: SiteDependencies, options: CallOptions): Promise<boolean> {
   const { context, limits, log } = deps;
   const remainders = new Map<ReplicatedBucket, Remainder>();
   const dropIn = async (bucket: ReplicatedBucket, rules: Rules) => {
@@ -98,7 +98,7 @@ export async function dropAllTombstones(deps: SiteParts, options: CallOptions): 
 }
 
 async function dropTombstones(
-  deps: SiteParts,
+  deps: SiteDependencies,
   bucket: ReplicatedBucket,
   rules: Rules,
   options: CallOptions,
@@ -145,7 +145,11 @@ async function dropTombstones(
  * a home with a hold or a site that waits to become a writer may have yet to read. A first copy that still adds
  * versions has no tombstone from beyond its position in the log, so neither the log nor a page can bring those back.
  */
-async function needsAllTombstones({ context }: SiteParts, { id, sites }: ReplicatedBucket, options: CallOptions) {
+async function needsAllTombstones(
+  { context }: SiteDependencies,
+  { id, sites }: ReplicatedBucket,
+  options: CallOptions,
+) {
   if (sites.hold !== undefined) return true;
   if (sites.isIncomplete !== true) return waitsToWrite(sites);
   const scan = (await readLink(context.kv, id, sites.home, options))?.scan;
@@ -154,7 +158,7 @@ async function needsAllTombstones({ context }: SiteParts, { id, sites }: Replica
 
 /** Deletes the tombstones, after noting that in the reports of the readers that lack some of them. */
 async function deleteTombstones(
-  deps: SiteParts,
+  deps: SiteDependencies,
   bucket: ReplicatedBucket,
   tombstones: readonly Tombstone[],
   options: CallOptions,
@@ -172,7 +176,12 @@ async function deleteTombstones(
 }
 
 /** Marks the readers that are furthest behind if they have not reached `lastRevision`, and unmarks all others. */
-async function markHolders(deps: SiteParts, bucket: ReplicatedBucket, lastRevision: Revision, options: CallOptions) {
+async function markHolders(
+  deps: SiteDependencies,
+  bucket: ReplicatedBucket,
+  lastRevision: Revision,
+  options: CallOptions,
+) {
   const least = leastReceived(await readLinkReports(deps.context.kv, bucket, options), readersOf(bucket.sites));
   const note = ({ revision, holdsTombstones = false }: LinkReport) => {
     const holds = revision <= least && revision < lastRevision;
@@ -183,7 +192,7 @@ async function markHolders(deps: SiteParts, bucket: ReplicatedBucket, lastRevisi
 
 /** `note` returns the fields to change in a reader's report, or undefined. */
 async function noteInReports(
-  { context: { kv } }: SiteParts,
+  { context: { kv } }: SiteDependencies,
   bucket: ReplicatedBucket,
   note: (report: LinkReport) => Pick<LinkReport, 'holdsTombstones' | 'droppedTo'> | undefined,
   options: CallOptions,
@@ -203,7 +212,7 @@ function leastReceived(reports: Reports, readers: readonly string[]): Revision {
 
 /** Runs step 1. Resolves with the revision of this site's catalog up to which the readers have every change. */
 async function receivedByAll(
-  { context: { kv }, limits }: SiteParts,
+  { context: { kv }, limits }: SiteDependencies,
   { id, sites }: ReplicatedBucket,
   { reports, waitsForFollowers }: Rules & { readonly reports: Reports },
   options: CallOptions,
@@ -224,7 +233,7 @@ async function receivedByAll(
 
 /** Runs step 4. Resolves with those of the tombstones that the home has dropped, or with all of them in the home. */
 async function droppedByHome(
-  deps: SiteParts,
+  deps: SiteDependencies,
   bucket: ReplicatedBucket,
   tombstones: readonly Tombstone[],
   options: CallOptions,
@@ -237,7 +246,12 @@ async function droppedByHome(
 }
 
 /** Runs steps 2 and 3. Resolves with false if a writer is scanning, or no longer has what it has reported. */
-async function agreeWithWriters(deps: SiteParts, bucket: ReplicatedBucket, reports: Reports, options: CallOptions) {
+async function agreeWithWriters(
+  deps: SiteDependencies,
+  bucket: ReplicatedBucket,
+  reports: Reports,
+  options: CallOptions,
+) {
   const { kv, clock } = deps.context;
   const { self, selfNumber } = bucket.sites;
   using limit = deadline(clock, maxCatchUpMs, 'catching up with the other writers', options);

@@ -11,7 +11,7 @@ import type { LogPosition } from '../../../store/catalog/records/bucket-sites.ts
 import { answering, ask, type PeerMethod } from '../peers.ts';
 import { LogEnds } from '../protocol/log/log-ends.ts';
 import { watchLogs } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 
 /** A link that becomes idle joins the next call, so its next change can be delayed by this time. */
 const maxWaitMs = 1_000;
@@ -23,7 +23,7 @@ export class LogWatch {
   readonly #idle = new Set<IdleLink>();
   readonly #job: BackgroundJob;
 
-  constructor(deps: SiteParts, source: string) {
+  constructor(deps: SiteDependencies, source: string) {
     // The reports of the links show whether the source answers.
     const rules: JobRules = {
       on: 'coordinator',
@@ -50,7 +50,7 @@ export class LogWatch {
     for (const { wake } of this.#idle) wake();
   }
 
-  async #round({ peers }: SiteParts, site: string, call: CallOptions): Promise<void> {
+  async #round({ peers }: SiteDependencies, site: string, call: CallOptions): Promise<void> {
     const logs = [...this.#idle];
     if (logs.length === 0) return;
     try {
@@ -65,7 +65,7 @@ export class LogWatch {
   }
 }
 
-export function serveLogWatch({ context: { kv, clock }, writer }: SiteParts): PeerMethod {
+export function serveLogWatch({ context: { kv, clock }, writer }: SiteDependencies): PeerMethod {
   const ends = new LogEnds(kv, clock);
   return answering(watchLogs, async ({ logs }, _, { signal }) => {
     const grown = Promise.withResolvers<void>();

@@ -15,7 +15,7 @@ import type { Peer } from '../peers.ts';
 import type { Coverage } from '../protocol/log/log-writer.ts';
 import { type BucketLog, judgePosition, readBatchHeader } from '../protocol/log/read-log.ts';
 import type { Progress } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { demoteStandby, isReadyAtHome } from '../roles/complete-standby.ts';
 import { changeReport } from '../roles/link-reports.ts';
@@ -24,7 +24,7 @@ type Link = { readonly bucket: ReplicatedBucket; readonly peer: Peer };
 
 /** Resolves with the watermark, and with what the replica still lacks. */
 export async function recordProgress(
-  deps: SiteParts,
+  deps: SiteDependencies,
   { progress, ...link }: Link & { readonly progress: Progress },
   options: CallOptions,
 ): Promise<Pick<LinkReport, 'watermarkMs' | 'pendingChanges' | 'pendingBytes'>> {
@@ -73,7 +73,11 @@ export async function recordProgress(
  * unfit one may have lost their data. It must not count as ready until it has confirmed them again. Writes go on
  * waiting for it.
  */
-async function demoteForgetfulStandby(deps: SiteParts, report: Link & { progress: Progress }, options: CallOptions) {
+async function demoteForgetfulStandby(
+  deps: SiteDependencies,
+  report: Link & { progress: Progress },
+  options: CallOptions,
+) {
   const { bucket, peer, progress } = report;
   if (!isReadyAtHome(bucket, peer.name)) return;
   const before = (await readLinkReports(deps.context.kv, bucket, options)).get(peer.name)?.record;
@@ -88,7 +92,7 @@ async function demoteForgetfulStandby(deps: SiteParts, report: Link & { progress
  * if the log has been trimmed past that position meanwhile.
  */
 export async function recordScanStart(
-  deps: SiteParts,
+  deps: SiteDependencies,
   { position, ...link }: Link & { readonly position: LogPosition },
   options: CallOptions,
 ): Promise<boolean> {
@@ -130,7 +134,7 @@ function findMisdated(before: LinkReport | undefined, covered: Omit<Coverage, 'g
 }
 
 function changeReportOf(
-  { context, wallMs }: SiteParts,
+  { context, wallMs }: SiteDependencies,
   { bucket, peer }: Link,
   options: CallOptions,
   change: (before: LinkReport | undefined) => Omit<LinkReport, 'site' | 'siteNumber' | 'contactMs'>,

@@ -9,7 +9,7 @@ import { isReplica, isWriter, type LinkRecord, readLink, readOwnReport } from '.
 import type { ObjectContext } from '../../../store/object/context.ts';
 import { findHolderName } from '../protocol/holding-buckets.ts';
 import { readHead } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { askAbout, withCurrentRoles } from '../roles/agree.ts';
 import { requestRejoin } from './rejoin.ts';
 
@@ -18,7 +18,7 @@ const pollMs = 100;
 const maxProblemMs = 5_000;
 
 /** See `Replication.rejoin`. */
-export async function rejoin(deps: SiteParts, name: string, options: CallOptions): Promise<RejoinReport> {
+export async function rejoin(deps: SiteDependencies, name: string, options: CallOptions): Promise<RejoinReport> {
   const { context } = deps;
   const begin = async (bucket: BucketRecord) => {
     const refuse = (problem: string) => new CopysetError('precondition_failed', `Bucket ${name} ${problem}`);

@@ -51,7 +51,7 @@ import {
   readVersions,
   reportProgress,
 } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { findAgreed } from '../roles/agree.ts';
 import type { CatchUp } from '../roles/catch-up.ts';
 import { checkFloor, checkPosition } from '../roles/detect-restore.ts';
@@ -60,7 +60,7 @@ import type { RoleExchange } from '../roles/role-exchange.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
 import { recordProgress, recordScanStart } from './record-progress.ts';
 
-type Source = SiteParts & { readonly catchUp: CatchUp; readonly exchange: RoleExchange };
+type Source = SiteDependencies & { readonly catchUp: CatchUp; readonly exchange: RoleExchange };
 
 /** A call of a reader, with the bucket as it was when the call arrived. */
 type Call = CallOptions & { readonly source: Source; readonly bucket: ReplicatedBucket; readonly peer: Peer };

@@ -17,7 +17,7 @@ import { newId } from '../../../contracts/storage/ids.ts';
 import { changeBucket, findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isReplica, isReplicated, type ReplicatedBucket, sourcesOf } from '../../../store/catalog/replicated.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import type { ForwardedWrite } from '../replication.ts';
 import { ignorePassing, withCurrentRoles } from '../roles/agree.ts';
 import { type CatchUp, catchUpWith } from '../roles/catch-up.ts';
@@ -39,12 +39,12 @@ export function sourceFor(bucket: ReplicatedBucket, site: string | undefined): s
 type Batch = { readonly keys: Set<string>; stored?: Promise<unknown> };
 
 export class UnseenWrites {
-  readonly #deps: SiteParts & { readonly catchUp: CatchUp };
+  readonly #deps: SiteDependencies & { readonly catchUp: CatchUp };
   /** The batches by bucket and site. Concurrent requests share a commit, because all of them change one record. */
   readonly #waiting = new Map<string, Batch>();
   readonly #committing = new Semaphore('commits of unseen writes', 1, Number.POSITIVE_INFINITY);
 
-  constructor(deps: SiteParts & { readonly catchUp: CatchUp }) {
+  constructor(deps: SiteDependencies & { readonly catchUp: CatchUp }) {
     this.#deps = deps;
   }
 
@@ -90,13 +90,13 @@ export class UnseenWrites {
 }
 
 /** Starts the job of step 4 for the writes that `site` has answered. */
-export function watchUnseenWrites(deps: SiteParts, bucket: string, site: string): BackgroundJob {
+export function watchUnseenWrites(deps: SiteDependencies, bucket: string, site: string): BackgroundJob {
   const rules: JobRules = { on: 'coordinator', withOldCatalog: 'run', pauseMs, isUrgent: true, stalledAfterMs: dayMs };
   const round: Round = (call) => forgetWhenSeen(deps, { bucket, site }, call).catch(ignorePassing);
   return deps.runner.group({ subject: { bucket, site } }).every('unseen writes', rules, round);
 }
 
-async function forgetWhenSeen(deps: SiteParts, write: Omit<ForwardedWrite, 'keys'>, options: CallOptions) {
+async function forgetWhenSeen(deps: SiteDependencies, write: Omit<ForwardedWrite, 'keys'>, options: CallOptions) {
   const { kv } = deps.context;
   const { record: bucket } = await findBucket(kv, write.bucket, options);
   const ids = new Set(bucket.unseenWrites?.filter(({ site }) => site === write.site).map(({ id }) => id));

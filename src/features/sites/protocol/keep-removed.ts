@@ -20,10 +20,10 @@ import { asRead, readRecord, scanRecords } from '../../../store/catalog/stored.t
 import type { Expectation, Put } from '../../../store/kv/kv.ts';
 import { idOf } from './core/merge.ts';
 import { hasLosses, withDeletion, withNewObjects } from './losses.ts';
-import type { SiteParts } from './parts.ts';
+import type { SiteDependencies } from './parts.ts';
 
 /** The copy whose versions change. A run of a link has these fields. */
-type Receiver = { readonly deps: SiteParts; readonly bucket: BucketRecord; readonly call: CallOptions };
+type Receiver = { readonly deps: SiteDependencies; readonly bucket: BucketRecord; readonly call: CallOptions };
 
 /** A version that a change has added or removed, as this site stores it. */
 export type Effect = { readonly version: VersionRecord; readonly isRemoval: boolean };

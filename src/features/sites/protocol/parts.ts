@@ -5,7 +5,7 @@ import type { KeyComparison } from './compare-keys.ts';
 import type { LinkSignals } from './link-signals.ts';
 import type { LogWriter } from './log/log-writer.ts';
 
-export type SiteParts = ReplicationOptions & {
+export type SiteDependencies = ReplicationOptions & {
   readonly limits: ReplicationLimits;
   readonly writer: LogWriter;
   readonly keys: KeyComparison;

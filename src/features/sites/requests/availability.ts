@@ -18,7 +18,7 @@ import { acceptsWrites, isReplica, isReplicated, type ReplicatedBucket } from '.
 import { releasesLostStandby } from '../protocol/core/change-roles.ts';
 import { haveSameEpoch } from '../protocol/core/roles.ts';
 import { setOf, targetSetOf } from '../protocol/core/sets.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import type { Partner } from '../roles/agree.ts';
 import { reachMs } from '../roles/catch-up.ts';
 import { askForCopies } from '../roles/copies.ts';
@@ -43,7 +43,7 @@ type Contact = { last?: { readonly isGood: boolean; readonly atMs: number }; run
 
 type Asking = { readonly site: string; readonly waitMs: number };
 
-type Dependencies = SiteParts & { readonly leases: Leases; readonly sets: SetKeepers };
+type Dependencies = SiteDependencies & { readonly leases: Leases; readonly sets: SetKeepers };
 
 /** The requests that wait for one bucket. They share one loop, which ends when `count` is 0. */
 type Waiters = { count: number; readonly ended: Promise<void> };

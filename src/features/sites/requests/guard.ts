@@ -50,7 +50,7 @@ import type { BlockDependencies } from '../blocks/intakes.ts';
 import { findUnseenWrite, type Keys } from '../link/unseen-keys.ts';
 import { isSiteFailure } from '../peers.ts';
 import { hasKeptHistory } from '../protocol/core/roles.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { withCurrentRoles } from '../roles/agree.ts';
 import type { CatchUp } from '../roles/catch-up.ts';
 import { enableObjectLock } from '../roles/enable-object-lock.ts';
@@ -63,7 +63,7 @@ import type { PairKeys } from './pair-keys.ts';
 import { mayAnswerFor } from './proof.ts';
 import type { DataSender } from './standby/data-sender.ts';
 
-export type GuardParts = BlockDependencies & {
+export type GuardDependencies = BlockDependencies & {
   readonly availability: Availability;
   readonly catchUp: CatchUp;
   readonly exchange: RoleExchange;
@@ -82,7 +82,7 @@ const source = ({ bucket, key }: ObjectPath) => ({ bucket, key, isForCopy: true 
 const adding = ({ bucket, key }: ObjectPath) => ({ bucket, key, addsData: true });
 const checkpointAt = (bucket: string, path: string) => ({ bucket, key: path, isPrefix: path.endsWith('/') });
 
-export function guardStore(deps: GuardParts, store: ObjectStore): Wrapper<ObjectStore> {
+export function guardStore(deps: GuardDependencies, store: ObjectStore): Wrapper<ObjectStore> {
   // A site that is in no group skips the guard, which saves a read of the bucket's record in each request.
   const read = <T>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
     deps.exchange.isAlone ? work() : guardRead(deps, target, work, { signal });
@@ -149,7 +149,7 @@ export function guardStore(deps: GuardParts, store: ObjectStore): Wrapper<Object
 }
 
 /** A commit needs no `sendDataFirst`, because the standby fetches its few bytes when it reads the log. */
-export function guardCheckpoints(deps: GuardParts, checkpoints: Checkpoints): Wrapper<Checkpoints> {
+export function guardCheckpoints(deps: GuardDependencies, checkpoints: Checkpoints): Wrapper<Checkpoints> {
   const search = <T extends Found>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
     deps.exchange.isAlone ? work() : guardSearch(deps, target, work, { signal });
   return {
@@ -172,7 +172,7 @@ export function guardCheckpoints(deps: GuardParts, checkpoints: Checkpoints): Wr
 }
 
 /** In a protected pair, the other site may have created or changed a key. */
-export function guardKeys({ exchange, pairKeys }: GuardParts, keys: KeyStore): Wrapper<KeyStore> {
+export function guardKeys({ exchange, pairKeys }: GuardDependencies, keys: KeyStore): Wrapper<KeyStore> {
   return {
     findKeyChain: (id, options = {}) =>
       exchange.isAlone ? keys.findKeyChain(id, options) : pairKeys.findChain(keys, id, options),
@@ -181,7 +181,7 @@ export function guardKeys({ exchange, pairKeys }: GuardParts, keys: KeyStore): W
 
 /** Changes the bucket's settings. Turning object lock on in a replicated bucket needs all its sites. */
 async function changeBucket(
-  deps: GuardParts,
+  deps: GuardDependencies,
   store: ObjectStore,
   { name, change }: { readonly name: string; readonly change: BucketChange },
   options: BucketChangeOptions,
@@ -196,13 +196,13 @@ async function changeBucket(
   return await withCurrentRoles(deps, name, enable, options);
 }
 
-async function findReplicated({ context }: SiteParts, name: string, options: CallOptions) {
+async function findReplicated({ context }: SiteDependencies, name: string, options: CallOptions) {
   const bucket = (await readRecord(context.kv, bucketCodec, bucketKey(name), options))?.record;
   return bucket !== undefined && isReplicated(bucket) ? bucket : undefined;
 }
 
 /** Whether this replica cannot show that it has every change that the home made until a day ago. */
-async function isTooOldForStrangers(deps: SiteParts, name: string, options: CallOptions): Promise<boolean> {
+async function isTooOldForStrangers(deps: SiteDependencies, name: string, options: CallOptions): Promise<boolean> {
   const bucket = await findReplicated(deps, name, options);
   // A copy that the operator has left out no longer follows the home's settings.
   if (bucket === undefined || !isReplica(bucket) || bucket.sites.dropped !== undefined) return false;
@@ -213,7 +213,7 @@ async function isTooOldForStrangers(deps: SiteParts, name: string, options: Call
 /** `isForCopy` marks the source of a copy. That read cannot be forwarded, because the copy may go to another bucket. */
 type Read = Keys & { readonly bucket: string; readonly isForCopy?: boolean };
 
-async function guardRead<T>(deps: GuardParts, read: Read, work: () => Promise<T>, options: CallOptions) {
+async function guardRead<T>(deps: GuardDependencies, read: Read, work: () => Promise<T>, options: CallOptions) {
   let bucket = await findForRead(deps, read.bucket, options);
   // A replica that only follows has no writes of its own, so the home can answer a read of a key with an unseen write.
   // `requireHome` throws the error that makes the S3 API forward the read.
@@ -230,7 +230,7 @@ type Found = LatestCheckpoint | CheckpointPage;
  * a checkpoint that it has found intact.
  */
 async function guardSearch<T extends Found>(
-  deps: GuardParts,
+  deps: GuardDependencies,
   read: Read,
   work: () => Promise<T>,
   options: CallOptions,
@@ -252,7 +252,7 @@ function intactIn(found: Found): readonly CheckpointInfo[] {
 
 /** Runs a read on this site's copy, if that can be trusted. `found` is undefined unless the bucket is replicated. */
 async function readCopy<T>(
-  deps: GuardParts,
+  deps: GuardDependencies,
   found: ReplicatedBucket | undefined,
   work: () => Promise<T>,
   options: CallOptions,
@@ -287,7 +287,7 @@ function mayBeReplaced({ sites }: ReplicatedBucket): boolean {
  * reads find a version that the standby has reported long ago, and do not wait.
  */
 async function readSurviving<T>(
-  deps: GuardParts,
+  deps: GuardDependencies,
   before: ReplicatedBucket,
   work: () => Promise<T>,
   options: CallOptions,
@@ -308,7 +308,7 @@ function sitesWithVersion(result: unknown): readonly string[] {
  * Resolves with the bucket if it is replicated. A home or writer that has just started first hears from the others. A
  * standby without proof throws the error that makes the S3 API forward the read.
  */
-async function findForRead(deps: GuardParts, name: string, options: CallOptions) {
+async function findForRead(deps: GuardDependencies, name: string, options: CallOptions) {
   const { contacts } = deps.exchange;
   const found = await findReplicated(deps, name, options);
   if (found === undefined) return undefined;
@@ -334,7 +334,12 @@ function requireTrustedCopy(bucket: ReplicatedBucket): void {
 }
 
 /** Resolves with the bucket's record once no unseen write concerns the keys. Rejects if that takes too long. */
-async function waitUntilSeen(deps: GuardParts, found: ReplicatedBucket | undefined, keys: Keys, options: CallOptions) {
+async function waitUntilSeen(
+  deps: GuardDependencies,
+  found: ReplicatedBucket | undefined,
+  keys: Keys,
+  options: CallOptions,
+) {
   const { clock } = deps.context;
   const endMs = clock.monotonicMs() + maxHoldMs;
   for (let bucket = found; bucket !== undefined; bucket = await findReplicated(deps, bucket.name, options)) {
@@ -352,7 +357,12 @@ async function waitUntilSeen(deps: GuardParts, found: ReplicatedBucket | undefin
 /** `decides` is true for a write that only the home may make, such as a conditional write. */
 type Write = { readonly bucket: string; readonly key?: string; readonly decides: boolean; readonly addsData?: boolean };
 
-export async function guardWrite<T>(deps: GuardParts, write: Write, work: () => Promise<T>, options: CallOptions) {
+export async function guardWrite<T>(
+  deps: GuardDependencies,
+  write: Write,
+  work: () => Promise<T>,
+  options: CallOptions,
+) {
   const before = await admit(deps, write, options);
   if (write.addsData === true && before !== undefined && deps.catchUp.isStandbyFailing(before))
     await confirm(deps, { name: write.bucket, before }, options);
@@ -363,7 +373,12 @@ export async function guardWrite<T>(deps: GuardParts, write: Write, work: () => 
 type UploadChange = { readonly bucket: string; readonly decides?: boolean };
 
 /** A change of an open upload replaces no object, so it need not wait for the writes of other sites. */
-async function guardUpload<T>(deps: GuardParts, change: UploadChange, work: () => Promise<T>, options: CallOptions) {
+async function guardUpload<T>(
+  deps: GuardDependencies,
+  change: UploadChange,
+  work: () => Promise<T>,
+  options: CallOptions,
+) {
   const before = await admit(deps, { bucket: change.bucket, decides: change.decides === true }, options);
   return await settled(deps, { name: change.bucket, before }, work, options);
 }
@@ -372,7 +387,7 @@ async function guardUpload<T>(deps: GuardParts, change: UploadChange, work: () =
  * Waits until the write may begin, and resolves with the bucket if it is replicated. The store itself refuses a write
  * that this site may not make.
  */
-async function admit(deps: GuardParts, { bucket: name, key, decides }: Write, options: CallOptions) {
+async function admit(deps: GuardDependencies, { bucket: name, key, decides }: Write, options: CallOptions) {
   const { clock } = deps.context;
   const { contacts } = deps.exchange;
   let bucket = deps.exchange.isAlone ? undefined : await findReplicated(deps, name, options);
@@ -397,7 +412,7 @@ async function admit(deps: GuardParts, { bucket: name, key, decides }: Write, op
  * first, but only with the sites that it can reach, because it must accept writes during a partition.
  */
 export async function seeEarlierWrites(
-  deps: GuardParts,
+  deps: GuardDependencies,
   bucket: ReplicatedBucket,
   options: CallOptions,
 ): Promise<void> {
@@ -417,14 +432,14 @@ export async function seeEarlierWrites(
 type Request = { readonly name: string; readonly before: ReplicatedBucket | undefined; readonly isRead?: boolean };
 
 /** Runs the work, and holds back its result until that can be trusted. */
-async function settled<T>(deps: GuardParts, request: Request, work: () => Promise<T>, options: CallOptions) {
+async function settled<T>(deps: GuardDependencies, request: Request, work: () => Promise<T>, options: CallOptions) {
   const result = await work().catch(confirmRefusal(deps, request, options));
   await confirm(deps, request, options);
   return result;
 }
 
 /** Returns a handler that holds back the errors which reveal the state of the bucket. */
-function confirmRefusal(deps: GuardParts, request: Request, options: CallOptions) {
+function confirmRefusal(deps: GuardDependencies, request: Request, options: CallOptions) {
   return async (error: unknown): Promise<never> => {
     if (isCopysetError(error, 'not_found', 'precondition_failed', 'object.locked'))
       await confirm(deps, request, options);
@@ -436,7 +451,11 @@ function confirmRefusal(deps: GuardParts, request: Request, options: CallOptions
  * Waits until the standby has the result, and throws if this site's copy was replaced or restored during the request.
  * The roles are read after the work, because the bucket may have got a standby while a long upload was running.
  */
-async function confirm(deps: GuardParts, { name, before, isRead }: Request, options: CallOptions): Promise<void> {
+async function confirm(
+  deps: GuardDependencies,
+  { name, before, isRead }: Request,
+  options: CallOptions,
+): Promise<void> {
   // A site that is still in no group reads nothing more, so a failing catalog cannot fail a write that is durable.
   if (before === undefined && (deps.exchange.isAlone || !(await findReplicated(deps, name, options)))) return;
   const wait = async (bucket: BucketRecord) => {

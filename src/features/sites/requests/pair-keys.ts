@@ -9,13 +9,13 @@ import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { KeyStore } from '../../../store/access/credentials.ts';
 import type { AccessKeyRecord } from '../../../store/catalog/access-keys.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { refreshKeys, tryRelease } from '../roles/names/partner.ts';
 import { maxSilenceMs } from '../roles/sets/arbiter.ts';
 import { type Leases, maxProofWaitMs, withoutProof } from '../roles/sets/leases.ts';
 import { readPair } from '../roles/sets/records.ts';
 
-type Dependencies = SiteParts & { readonly leases: Leases };
+type Dependencies = SiteDependencies & { readonly leases: Leases };
 
 /** A greeting of a site that has lost power hangs for long, so the wait for it ends to look at the set again. */
 const maxAskMs = 1_000;

@@ -3,11 +3,11 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
 import { isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { setOf, targetSetOf } from '../protocol/core/sets.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { type Leases, maxProofWaitMs, withoutProof } from '../roles/sets/leases.ts';
 import { isReady } from '../roles/sets/records.ts';
 
-type Dependencies = SiteParts & { readonly leases: Leases };
+type Dependencies = SiteDependencies & { readonly leases: Leases };
 
 /** A home looks this often at whether it has been replaced, and a standby waits this long before it forwards. */
 const waitMs = 500;

@@ -16,7 +16,7 @@ import { isReplicated, linkKey, linkReportKey, sitesOf } from '../../../store/ca
 import { asRead, readRecord, transact } from '../../../store/catalog/stored.ts';
 import type { Peer } from '../peers.ts';
 import { onlyRoles, takesBack, ticketOf } from '../protocol/core/roles.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { independentCopy, nameTaken, replicatedElsewhere } from '../protocol/problems.ts';
 import { needsArbiter } from '../replication.ts';
 import { adoptNewerRoles } from './store-roles.ts';
@@ -34,7 +34,7 @@ export type Offer = {
  * becomes a replica again only if it is empty or with `force`. Its scan stops if it has versions of its own. Rejects
  * with `already_exists` if another bucket than a placeholder has the name.
  */
-export async function acceptOffer(deps: SiteParts, offer: Offer, options: CallOptions): Promise<void> {
+export async function acceptOffer(deps: SiteDependencies, offer: Offer, options: CallOptions): Promise<void> {
   const { bucket: offered, self, from, onlyChecks, force } = offer;
   const { kv } = deps.context;
   const { name, id } = offered;
@@ -85,7 +85,7 @@ export async function acceptOffer(deps: SiteParts, offer: Offer, options: CallOp
  * copy keeps what an operator has set for the placeholder, or for the deleted bucket that returns.
  */
 export async function copyOf(
-  { context: { kv, bucketDefaults } }: SiteParts,
+  { context: { kv, bucketDefaults } }: SiteDependencies,
   bucket: BucketRecord,
   placeholder: BucketRecord | undefined,
   options: CallOptions,
@@ -106,13 +106,13 @@ export async function copyOf(
  * Both sites of a protected pair offer their buckets at the same time. If each gave way to the other's placeholder,
  * the name would get two homes. So the site with the lower number keeps its own.
  */
-async function keepsPlaceholder(deps: SiteParts, { bucket, self, from }: Offer, options: CallOptions) {
+async function keepsPlaceholder(deps: SiteDependencies, { bucket, self, from }: Offer, options: CallOptions) {
   if (bucket.isFromOption !== true || self.number > (bucket.sites?.selfNumber ?? 0)) return false;
   return (await deps.readGroup(options))?.partner === from;
 }
 
 export async function requireBelowBucketLimit(
-  { context, limits }: SiteParts,
+  { context, limits }: SiteDependencies,
   { name }: Peer,
   options: CallOptions,
 ): Promise<void> {

@@ -10,12 +10,12 @@ import { isReplicated, type ReplicatedBucket, sitesOf } from '../../../store/cat
 import { ask, isSiteFailure, type Peer, type PeerCallOptions, type Question } from '../peers.ts';
 import { haveSameRoles } from '../protocol/core/roles.ts';
 import { type BucketRequest, readCopies } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { haveRolesChanged, homeWasRestored, notShared, rolesChanged } from '../protocol/problems.ts';
 import { adoptNewerRoles, findSame } from './store-roles.ts';
 
 /** The other site of a call about a bucket. */
-export type Partner = { readonly deps: SiteParts; readonly bucket: ReplicatedBucket; readonly site: string };
+export type Partner = { readonly deps: SiteDependencies; readonly bucket: ReplicatedBucket; readonly site: string };
 
 const maxRoleChanges = 8;
 
@@ -58,7 +58,7 @@ export async function explainFailure({ deps, bucket, site }: Partner, error: unk
  * Finds the bucket of a call from another site, and adopts the caller's roles if they are newer. Throws unless both
  * sites then have the same roles, and also if this site was restored.
  */
-export async function findAgreed(deps: SiteParts, request: BucketRequest, peer: Peer, options: CallOptions) {
+export async function findAgreed(deps: SiteDependencies, request: BucketRequest, peer: Peer, options: CallOptions) {
   const stored = await findSame(deps.context.kv, request, options);
   const bucket = stored && (await adoptNewerRoles(deps, stored.record, request.roles, options));
   if (bucket === undefined || !isReplicated(bucket) || !haveSameRoles(bucket.sites, request.roles))
@@ -71,7 +71,7 @@ export async function findAgreed(deps: SiteParts, request: BucketRequest, peer: 
 
 /** Runs `work` with the bucket's current record, and again whenever it fails because the roles have changed. */
 export async function withCurrentRoles<T>(
-  { context }: SiteParts,
+  { context }: SiteDependencies,
   name: string,
   work: (bucket: BucketRecord) => Promise<T>,
   options: CallOptions,

@@ -13,13 +13,17 @@ import { type ReplicatedBucket, requireHome } from '../../../store/catalog/repli
 import { answering, type PeerMethod } from '../peers.ts';
 import { ticketOf } from '../protocol/core/roles.ts';
 import { enlistWriter } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { askAbout, findAgreed } from './agree.ts';
 import { catchUpWith } from './catch-up.ts';
 import { adoptNewerRoles, changeSites } from './store-roles.ts';
 
 /** Runs step 1 if the roles list no usable ticket for this site, and otherwise steps 2 and 3. */
-export async function becomeWriter(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+export async function becomeWriter(
+  deps: SiteDependencies,
+  bucket: ReplicatedBucket,
+  options: CallOptions,
+): Promise<void> {
   const { home, self, spentTicket } = bucket.sites;
   const partner = { deps, bucket, site: home };
   // This is step 2. It also runs before step 1, to prove that the link works. The other writers would otherwise keep
@@ -36,7 +40,7 @@ export async function becomeWriter(deps: SiteParts, bucket: ReplicatedBucket, op
 }
 
 /** Creates the home's side of step 1. */
-export function serveEnlisting(deps: SiteParts): PeerMethod {
+export function serveEnlisting(deps: SiteDependencies): PeerMethod {
   return answering(enlistWriter, async (request, peer, options) => {
     const bucket = await findAgreed(deps, request, peer, options);
     const plan = (sites: BucketSites) => {

@@ -15,7 +15,7 @@ import { ask, type GroupView, isMember, isSiteFailure } from '../peers.ts';
 import { changedRoles, checkRoles, guaranteesLost } from '../protocol/core/change-roles.ts';
 import { hasSameSiteRole, haveSameRoles, ticketOf } from '../protocol/core/roles.ts';
 import { offerBucket } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import type { ForcedOptions, RoleChange } from '../replication.ts';
 import { requireBelowBucketLimit } from './accept-offer.ts';
@@ -34,14 +34,14 @@ type Request = {
 };
 
 /** See `Replication.replicate`. If it is interrupted, the same call finishes the work. */
-export function setRoles(deps: SiteParts, request: Request, options: ForcedOptions): Promise<void> {
+export function setRoles(deps: SiteDependencies, request: Request, options: ForcedOptions): Promise<void> {
   const attempt = (record: BucketRecord) => trySetRoles(deps, record, request, options);
   return withCurrentRoles(deps, request.name, attempt, { signal: options.signal });
 }
 
 /** Works like `setRoles` for the bucket as it was read. With `isDryRun`, it ends after the other sites' checks. */
 export async function trySetRoles(
-  deps: SiteParts,
+  deps: SiteDependencies,
   record: BucketRecord,
   { group, change, check }: Request,
   { force, isDryRun, ...options }: ForcedOptions & { readonly isDryRun?: boolean },
@@ -135,7 +135,7 @@ function leavingWriters(bucket: BucketRecord, next: BucketSites): string[] {
  * undefined if no writer loses its role.
  */
 export async function collectWrites(
-  deps: SiteParts,
+  deps: SiteDependencies,
   found: BucketRecord,
   next: BucketSites,
   { force, ...options }: ForcedOptions,

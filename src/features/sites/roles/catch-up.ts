@@ -25,7 +25,7 @@ import {
 } from '../../../store/catalog/replicated.ts';
 import { answering, isSiteFailure, type PeerMethod } from '../peers.ts';
 import { awaitPosition, readHead } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { askAbout, findAgreed, type Partner } from './agree.ts';
 import { checkPosition } from './detect-restore.ts';
 import { requireFit } from './fitness.ts';
@@ -82,7 +82,7 @@ export async function confirmAt(
 }
 
 /** Creates the other end of `confirmAt`. */
-export function serveConfirmations(deps: SiteParts): PeerMethod {
+export function serveConfirmations(deps: SiteDependencies): PeerMethod {
   return answering(awaitPosition, async (request, peer, options) => {
     const bucket = await findAgreed(deps, request, peer, options);
     const { name, id, sites } = bucket;
@@ -135,7 +135,7 @@ export function explainNeed({ bucket, site }: Partner): (cause: unknown) => neve
 
 /** Lets client requests wait for other sites. Requests that wait for the same thing share their calls. */
 export class CatchUp {
-  readonly #deps: SiteParts;
+  readonly #deps: SiteDependencies;
   readonly #calls = new SharedCalls();
   /** For each bucket, the number of waits for its standby that have failed since the last one succeeded. */
   readonly #unconfirmed = new Map<BucketId, number>();
@@ -143,7 +143,7 @@ export class CatchUp {
   /** For each bucket, the site that has confirmed last, and the nonce of the position that it has confirmed. */
   readonly #confirmed = new Map<BucketId, { readonly site: string; readonly nonce: string }>();
 
-  constructor(deps: SiteParts) {
+  constructor(deps: SiteDependencies) {
     this.#deps = deps;
   }
 

@@ -32,7 +32,7 @@ import {
 import { answering, type PeerMethod } from '../peers.ts';
 import { dataOf, storeData } from '../protocol/data-messages.ts';
 import { lookUpCopies } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { askAbout, findAgreed, ignorePassing, type Partner } from './agree.ts';
 import { confirmAt } from './catch-up.ts';
 import { askLong } from './long-calls.ts';
@@ -64,7 +64,7 @@ export async function missingKeys({ deps, bucket, site }: Partner, options: Call
 }
 
 /** Runs one round of the job that notices when the keys of a ready standby begin to differ. */
-export async function demoteWithoutKeys(deps: SiteParts, options: CallOptions): Promise<void> {
+export async function demoteWithoutKeys(deps: SiteDependencies, options: CallOptions): Promise<void> {
   const standbys = (await deps.context.buckets.where(isHome, options)).flatMap((bucket) => {
     const { standby, failsOverAutomatically } = bucket.sites;
     return standby?.state === 'ready' && failsOverAutomatically === true ? { deps, bucket, site: standby.site } : [];
@@ -143,7 +143,7 @@ function logAgain<R>({ deps, bucket }: Partner, { codec, key, flags, owner }: Re
 }
 
 /** Creates the method with which a standby says what it has. */
-export function serveCopyLookups(deps: SiteParts): PeerMethod {
+export function serveCopyLookups(deps: SiteDependencies): PeerMethod {
   const { kv } = deps.context;
   return answering(lookUpCopies, async (request, peer, { signal }) => {
     const bucket = await findAgreed(deps, request, peer, { signal });

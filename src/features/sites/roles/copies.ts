@@ -15,7 +15,7 @@ import {
 import { answering, ask, type PeerMethod } from '../peers.ts';
 import { haveSameRoles } from '../protocol/core/roles.ts';
 import { type Copy, readCopies } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { ignorePassing } from './agree.ts';
 import { reachMs } from './catch-up.ts';
 import { isFit } from './fitness.ts';
@@ -37,7 +37,7 @@ type CopyQuery = {
 /**
  * Sends this site's roles to another site, and resolves with that site's copies, or undefined if it does not answer.
  */
-export async function askForCopies({ peers, context }: SiteParts, query: CopyQuery, options: CallOptions) {
+export async function askForCopies({ peers, context }: SiteDependencies, query: CopyQuery, options: CallOptions) {
   const { site, listsAll = false, listsUnshared, source, isForFailover } = query;
   const buckets = query.buckets.map(({ name, id, sites }) => ({ name, id, roles: sites }));
   using limit = deadline(context.clock, maxCallMs, `the answer of site ${site}`, options);
@@ -47,7 +47,7 @@ export async function askForCopies({ peers, context }: SiteParts, query: CopyQue
   return (await answer.catch(ignore))?.copies;
 }
 
-export function serveCopies(deps: SiteParts): PeerMethod {
+export function serveCopies(deps: SiteDependencies): PeerMethod {
   const { kv } = deps.context;
   return answering(readCopies, async (query, peer, options) => {
     const { buckets, listsAll, listsUnshared, source, isForFailover } = query;
@@ -75,7 +75,12 @@ export function serveCopies(deps: SiteParts): PeerMethod {
 }
 
 /** Describes this site's copy. The position and the floor are those of its link from `source`. */
-export async function describeCopy(deps: SiteParts, bucket: ReplicatedBucket, source: string, options: CallOptions) {
+export async function describeCopy(
+  deps: SiteDependencies,
+  bucket: ReplicatedBucket,
+  source: string,
+  options: CallOptions,
+) {
   const { kv } = deps.context;
   const { name, id, sites } = bucket;
   const { applied, appliedOfNext = 0 } = (await readLink(kv, id, source, options)) ?? {};

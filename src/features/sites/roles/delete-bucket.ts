@@ -24,7 +24,7 @@ import { answering, type PeerMethod } from '../peers.ts';
 import { releasesLostStandby } from '../protocol/core/change-roles.ts';
 import { onlyRoles } from '../protocol/core/roles.ts';
 import { deleteCopy } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { haveRolesChanged, rolesChanged } from '../protocol/problems.ts';
 import { askAbout, findAgreed } from './agree.ts';
 import { catchUpWith, reachMs } from './catch-up.ts';
@@ -36,7 +36,11 @@ import { readPair } from './sets/records.ts';
 import { changeSites, findSame } from './store-roles.ts';
 
 /** Rejects with `site.unreachable` if the standby cannot do its part. The bucket may then still be deleted later. */
-export async function deleteInPair(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+export async function deleteInPair(
+  deps: SiteDependencies,
+  bucket: ReplicatedBucket,
+  options: CallOptions,
+): Promise<void> {
   const { kv } = deps.context;
   requireHome(bucket);
   await requireRemovable(kv, bucket, options);
@@ -56,7 +60,11 @@ export async function deleteInPair(deps: SiteParts, bucket: ReplicatedBucket, op
 }
 
 /** Runs steps 2 and 3. */
-export async function finishDeletion(deps: SiteParts, marked: ReplicatedBucket, options: CallOptions): Promise<void> {
+export async function finishDeletion(
+  deps: SiteDependencies,
+  marked: ReplicatedBucket,
+  options: CallOptions,
+): Promise<void> {
   const site = standbyOf(marked);
   for (let bucket: BucketRecord | undefined = marked; bucket !== undefined;) {
     if (!isHome(bucket) || bucket.sites.isDeleting !== true)
@@ -74,7 +82,7 @@ export async function finishDeletion(deps: SiteParts, marked: ReplicatedBucket, 
   }
 }
 
-async function planNote(deps: SiteParts, bucket: BucketRecord, options: CallOptions) {
+async function planNote(deps: SiteDependencies, bucket: BucketRecord, options: CallOptions) {
   const fence = whenAlone(await readPair(deps, options));
   if (fence === undefined || !isHome(bucket)) throw rolesChanged(bucket.name);
   const { name, id, sites } = bucket;
@@ -87,7 +95,7 @@ function standbyOf({ sites }: ReplicatedBucket): string {
 }
 
 /** Creates the standby's end of step 2. A site without a copy has nothing to do. */
-export function serveDeletions(deps: SiteParts): PeerMethod {
+export function serveDeletions(deps: SiteDependencies): PeerMethod {
   return answering(deleteCopy, async (request, peer, options) => {
     try {
       const bucket = await findAgreed(deps, request, peer, options);

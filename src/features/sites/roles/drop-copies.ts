@@ -13,10 +13,14 @@ import { emptyRange } from '../../../store/catalog/stored.ts';
 import { uploadsIn } from '../../../store/catalog/uploads.ts';
 import type { Expectation } from '../../../store/kv/kv.ts';
 import { haveSameEpoch } from '../protocol/core/roles.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 
 /** Call this only for a bucket that takes no writes in this site. */
-export async function dropCopies({ context }: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
+export async function dropCopies(
+  { context }: SiteDependencies,
+  bucket: BucketRecord,
+  options: CallOptions,
+): Promise<void> {
   const { kv, stamps } = context;
   await abortUploadsIf(kv, { bucket, stamps, isDue: isPassive }, options);
   const locks = await Array.fromAsync(locksInForce(kv, bucket, options));
@@ -29,7 +33,7 @@ export async function dropCopies({ context }: SiteParts, bucket: BucketRecord, o
  * Drops the copies if they would be wrong under the new roles, and returns what the commit of the roles must expect.
  */
 export async function dropCopiesFor(
-  deps: SiteParts,
+  deps: SiteDependencies,
   bucket: BucketRecord,
   after: BucketSites,
   options: CallOptions,

@@ -20,11 +20,11 @@ import { type ReplicatedBucket, requireHome } from '../../../store/catalog/repli
 import { answering, ask, type PeerMethod } from '../peers.ts';
 import { hasSameSiteRole } from '../protocol/core/roles.ts';
 import { presence } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { type CatchUp, reachMs } from './catch-up.ts';
 
-type Dependencies = SiteParts & { readonly catchUp: CatchUp };
+type Dependencies = SiteDependencies & { readonly catchUp: CatchUp };
 
 /** Rejects with `site.unreachable` if a site is missing, and with `conflict` if the roles have changed. */
 export async function enableObjectLock(
@@ -69,7 +69,7 @@ function prepared(bucket: BucketRecord): BucketRecord {
 
 /** Performs step 1. It also runs before a site is added to a bucket that has object lock. */
 export async function requireSites(
-  { peers }: SiteParts,
+  { peers }: SiteDependencies,
   sites: readonly string[],
   options: CallOptions,
 ): Promise<void> {

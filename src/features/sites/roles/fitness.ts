@@ -10,10 +10,10 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { classOf } from '../../../store/catalog/records/bucket.ts';
 import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 
 /** Returns a sentence without its period that says why this site is unfit for the bucket, or undefined if it is fit. */
-export async function whyUnfitFor(deps: SiteParts, bucket: ReplicatedBucket, { signal }: CallOptions) {
+export async function whyUnfitFor(deps: SiteDependencies, bucket: ReplicatedBucket, { signal }: CallOptions) {
   const { name, sites, writeQuorum: quorum } = bucket;
   const because = (reason: string) =>
     `Site ${sites.self} cannot store bucket ${name}, because ${reason}. \`copyset status\` there says what to repair`;
@@ -22,12 +22,16 @@ export async function whyUnfitFor(deps: SiteParts, bucket: ReplicatedBucket, { s
   return canWrite ? undefined : because('too few of its volumes work');
 }
 
-export async function isFit(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<boolean> {
+export async function isFit(deps: SiteDependencies, bucket: ReplicatedBucket, options: CallOptions): Promise<boolean> {
   return (await whyUnfitFor(deps, bucket, options)) === undefined;
 }
 
 /** Rejects with `site.refused` unless this site is fit for the bucket. */
-export async function requireFit(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+export async function requireFit(
+  deps: SiteDependencies,
+  bucket: ReplicatedBucket,
+  options: CallOptions,
+): Promise<void> {
   const problem = await whyUnfitFor(deps, bucket, options);
   if (problem !== undefined) throw new CopysetError('site.refused', problem);
 }

@@ -16,7 +16,7 @@ import { readConfirmed } from '../../../store/catalog/stored.ts';
 import { type GroupView, isMember } from '../peers.ts';
 import { changedRoles } from '../protocol/core/change-roles.ts';
 import { dropped } from '../protocol/core/roles.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { releaseStandby } from './sets/release.ts';
 import { storeSites } from './store-roles.ts';
 import { surveyGroup } from './survey-group.ts';
@@ -25,7 +25,7 @@ import { surveyGroup } from './survey-group.ts';
  * Makes the buckets fit the list of sites. The group is read after the caller has read the buckets, so that a site
  * which has just joined is not mistaken for a removed site.
  */
-export async function followGroup(deps: SiteParts, buckets: readonly ReplicatedBucket[], options: CallOptions) {
+export async function followGroup(deps: SiteDependencies, buckets: readonly ReplicatedBucket[], options: CallOptions) {
   if (buckets.length === 0) return;
   const read = () => deps.readGroup(options);
   const group = (await read()) ?? (await readConfirmed(deps.context.kv, read, options));
@@ -36,7 +36,7 @@ export async function followGroup(deps: SiteParts, buckets: readonly ReplicatedB
   }
 }
 
-function dropCopy(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<unknown> {
+function dropCopy(deps: SiteDependencies, bucket: ReplicatedBucket, options: CallOptions): Promise<unknown> {
   const plan = (now: BucketRecord) =>
     isReplicated(now) && now.sites.selfNumber === bucket.sites.selfNumber
       ? { sites: dropped(now.sites, now.sites, newId(deps.context.random)) }
@@ -51,7 +51,7 @@ function sitesToDrop(bucket: BucketRecord, group: GroupView): string[] {
   return replicas.filter((site) => !isMember(group, site) && mayGo(site));
 }
 
-function dropSites(deps: SiteParts, found: ReplicatedBucket, group: GroupView, options: CallOptions) {
+function dropSites(deps: SiteDependencies, found: ReplicatedBucket, group: GroupView, options: CallOptions) {
   const plan = async (bucket: BucketRecord) => {
     const gone = sitesToDrop(bucket, group);
     if (!isReplicated(bucket) || gone.length === 0) return undefined;
@@ -66,7 +66,7 @@ function dropSites(deps: SiteParts, found: ReplicatedBucket, group: GroupView, o
 }
 
 /** See `Replication.lossesWithout`. */
-export async function lossesWithout(deps: SiteParts, group: GroupView, site: string, options: CallOptions) {
+export async function lossesWithout(deps: SiteDependencies, group: GroupView, site: string, options: CallOptions) {
   const { buckets } = await surveyGroup(deps, group, options);
   const named = (some: readonly { readonly name: string }[]) => nameBuckets(some.map(({ name }) => ({ bucket: name })));
   const homeOf = buckets.filter(({ roles }) => roles.home === site);

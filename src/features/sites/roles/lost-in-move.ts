@@ -14,7 +14,7 @@ import { scanRecords } from '../../../store/catalog/stored.ts';
 import { type UploadRecord, uploadCodec, uploadsIn } from '../../../store/catalog/uploads.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import { readLostInMove } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { findAgreed, type Partner } from './agree.ts';
 
 const maxNamedUploads = 10;
@@ -61,7 +61,7 @@ export async function endLost(target: Partner, options: CallOptions & { readonly
 }
 
 /** Creates the method with which the home answers the preview of a move. */
-export function servePreviews(deps: SiteParts): PeerMethod {
+export function servePreviews(deps: SiteDependencies): PeerMethod {
   return answering(readLostInMove, async (request, peer, { signal }) => {
     const bucket = await findAgreed(deps, request, peer, { signal });
     requireHome(bucket);

@@ -25,7 +25,7 @@ import { readRecord, unchanged } from '../../../store/catalog/stored.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import { movedRoles } from '../protocol/core/change-roles.ts';
 import { requestHome } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { askAbout, findAgreed, type Partner } from './agree.ts';
 import { becomeWriter } from './become-writer.ts';
 import { catchUpWith, confirmAt } from './catch-up.ts';
@@ -46,7 +46,7 @@ export type MoveOptions = CallOptions & { readonly isTemporary: boolean; readonl
  * takes the next step towards becoming a writer, and the caller must call again.
  */
 export async function moveHere(
-  deps: SiteParts,
+  deps: SiteDependencies,
   bucket: ReplicatedBucket,
   { isTemporary, abortsUploads, ...options }: MoveOptions,
 ): Promise<void> {
@@ -73,7 +73,7 @@ async function closeInOn(home: Partner, options: CallOptions): Promise<void> {
 }
 
 /** Creates the method with which the old home answers the request for a planned move. */
-export function serveMoves(deps: SiteParts): PeerMethod {
+export function serveMoves(deps: SiteDependencies): PeerMethod {
   return answering(requestHome, async (request, peer, options) => {
     const found = await findAgreed(deps, request, peer, options);
     requireHome(found);
@@ -116,7 +116,7 @@ async function requireKeys(target: Partner, options: CallOptions): Promise<void>
 
 /** Runs steps 2 and 3 while writes are held back, and resolves with the new roles. */
 async function handOver(
-  deps: SiteParts,
+  deps: SiteDependencies,
   bucket: ReplicatedBucket,
   target: string,
   { isTemporary, abortsUploads, ...options }: MoveOptions,
@@ -148,7 +148,7 @@ async function handOver(
 }
 
 /** Resolves with a position that covers all writes, and that the target and the standby have reached. */
-async function confirmAll(deps: SiteParts, bucket: ReplicatedBucket, target: string, options: CallOptions) {
+async function confirmAll(deps: SiteDependencies, bucket: ReplicatedBucket, target: string, options: CallOptions) {
   const { replicas, standby, writers } = bucket.sites;
   using courtesy = deadline(deps.context.clock, courtesyMs, 'catching up', options);
   const confirm = (site: string): Promise<unknown> | undefined => {
@@ -165,7 +165,11 @@ function isSameMove(own: BucketSites, held: BucketSites): boolean {
 }
 
 /** Lets writes continue, unless the move has ended or another move has begun since `bucket` was read. */
-export async function cancelMove(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+export async function cancelMove(
+  deps: SiteDependencies,
+  bucket: ReplicatedBucket,
+  options: CallOptions,
+): Promise<void> {
   const plan = (own: BucketSites) =>
     isSameMove(own, bucket.sites) ? { sites: { ...own, hold: undefined, holdUntilMs: undefined } } : undefined;
   await changeSites(deps, bucket, plan, options);

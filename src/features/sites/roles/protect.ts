@@ -10,7 +10,7 @@ import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { type GroupView, isSiteFailure } from '../peers.ts';
 import { pairStateOf } from '../protocol/core/change-roles.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { trySetRoles } from './bucket-sites.ts';
 import { moveHere } from './move-home.ts';
@@ -27,7 +27,7 @@ export function belongsToPair({ sites }: ReplicatedBucket, { self, partner }: Gr
 }
 
 /** Runs one round of the job. `status` reports the buckets that it cannot protect. */
-export async function protectBuckets(deps: SiteParts, group: GroupView, options: CallOptions): Promise<void> {
+export async function protectBuckets(deps: SiteDependencies, group: GroupView, options: CallOptions): Promise<void> {
   const { partner } = group;
   if (partner === undefined) return;
   const missing = (await deps.context.buckets.all(options)).filter((each) => pairStateOf(each, partner) === 'missing');
@@ -44,7 +44,7 @@ export async function protectBuckets(deps: SiteParts, group: GroupView, options:
  * Gives the pair's buckets and its active role one site, because the balancer's site could not serve the other one's
  * buckets while the link is cut. It leaves alone the homes that an operator has chosen in both sites.
  */
-export async function gatherBuckets(deps: SiteParts, { self }: GroupView, options: CallOptions): Promise<void> {
+export async function gatherBuckets(deps: SiteDependencies, { self }: GroupView, options: CallOptions): Promise<void> {
   const pair = await readPair(deps, options);
   if (pair === undefined) return;
   const { partner, isActive, sets } = pair;
@@ -68,7 +68,7 @@ export async function gatherBuckets(deps: SiteParts, { self }: GroupView, option
 }
 
 /** See `Replication.whyUnprotected`. */
-export async function whyUnprotected(deps: SiteParts, bucket: BucketRecord, options: CallOptions) {
+export async function whyUnprotected(deps: SiteDependencies, bucket: BucketRecord, options: CallOptions) {
   const group = await deps.readGroup(options);
   if (group?.partner === undefined) return undefined;
   const { partner } = group;
@@ -82,7 +82,7 @@ export async function whyUnprotected(deps: SiteParts, bucket: BucketRecord, opti
  * was read.
  */
 async function protect(
-  deps: SiteParts,
+  deps: SiteDependencies,
   bucket: BucketRecord,
   group: GroupView & { readonly partner: string },
   options: CallOptions & { readonly isDryRun?: boolean },

@@ -8,7 +8,7 @@ import { isWriter, linkCodec, linkKey, type ReplicatedBucket } from '../../../st
 import { asRead, readRecord } from '../../../store/catalog/stored.ts';
 import type { Expectation } from '../../../store/kv/kv.ts';
 import { forcedRoles } from '../protocol/core/change-roles.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { changeSites } from './store-roles.ts';
 
 type Conditions = {
@@ -21,7 +21,12 @@ type Conditions = {
 };
 
 /** Resolves with the bucket's new record. */
-export function raiseEpoch(deps: SiteParts, bucket: ReplicatedBucket, conditions: Conditions, options: CallOptions) {
+export function raiseEpoch(
+  deps: SiteDependencies,
+  bucket: ReplicatedBucket,
+  conditions: Conditions,
+  options: CallOptions,
+) {
   const { kv, random } = deps.context;
   const { survivors, isLossless, lastEpoch = 0, claim } = conditions;
   const plan = async (own: BucketSites) => {

@@ -20,7 +20,7 @@ import { readRecord } from '../../../store/catalog/stored.ts';
 import { ask, type GroupView } from '../peers.ts';
 import { haveSameRoles, takesBack } from '../protocol/core/roles.ts';
 import { type Copy, readHead, reportProgress } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { independentCopy, nameTaken } from '../protocol/problems.ts';
 import { acceptOffer } from './accept-offer.ts';
 import { ignorePassing } from './agree.ts';
@@ -45,7 +45,7 @@ const pollMs = 20;
 export class RoleExchange {
   /** This field is undefined until the group has been read. Once it is true, it stays true. */
   #hasSeenGroup: boolean | undefined;
-  readonly #deps: SiteParts;
+  readonly #deps: SiteDependencies;
   readonly #startedMs: number;
   readonly #jobs = new Map<string, BackgroundJob>();
   /** The sites that this process has tried to reach, each with whether it has ever answered. */
@@ -54,7 +54,7 @@ export class RoleExchange {
   /** The names that the partner has last been told to reserve. */
   #sent: { readonly names: string | undefined; readonly atMs: number } | undefined;
 
-  constructor(deps: SiteParts) {
+  constructor(deps: SiteDependencies) {
     this.#deps = deps;
     this.#startedMs = deps.context.clock.monotonicMs();
   }
@@ -176,7 +176,7 @@ export class RoleExchange {
  * Compares this site's copy with the copy in `site`. It adopts newer roles, creates a replica that is missing here, and
  * checks whether the other site's floor or position reveals that this site was restored.
  */
-async function compareCopy(deps: SiteParts, site: string, copy: Copy, options: CallOptions): Promise<void> {
+async function compareCopy(deps: SiteDependencies, site: string, copy: Copy, options: CallOptions): Promise<void> {
   const stored = (await readRecord(deps.context.kv, bucketCodec, bucketKey(copy.name), options))?.record;
   const bucket = stored?.id === copy.id ? await adoptNewerRoles(deps, stored, copy.roles, options) : stored;
   if (bucket?.id !== copy.id || !isReplicated(bucket) || bucket.sites.lineage !== copy.roles.lineage)
@@ -193,7 +193,7 @@ async function compareCopy(deps: SiteParts, site: string, copy: Copy, options: C
  * from an old copy, or missed the home's offer.
  */
 async function createReplica(
-  deps: SiteParts,
+  deps: SiteDependencies,
   { copy, existing }: { readonly copy: Copy; readonly existing: BucketRecord | undefined },
   options: CallOptions,
 ): Promise<void> {

@@ -16,7 +16,7 @@ import {
   waitsToWrite,
 } from '../../../store/catalog/replicated.ts';
 import { releasesLostStandby } from '../protocol/core/change-roles.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { ignorePassing, type Partner } from './agree.ts';
 import { becomeWriter } from './become-writer.ts';
 import { confirmAt, explainNeed } from './catch-up.ts';
@@ -38,7 +38,7 @@ export class RoleKeeper {
   readonly #jobs: JobRunner;
 
   /** `news` can delay only the call that tells the other sites of the roles. */
-  constructor(deps: SiteParts, bucket: ReplicatedBucket, news: Pick<JobRules, 'firstPauseMs'>) {
+  constructor(deps: SiteDependencies, bucket: ReplicatedBucket, news: Pick<JobRules, 'firstPauseMs'>) {
     const { home, self, standby, replicas, hold } = bucket.sites;
     this.#jobs = deps.runner.group({ subject: { bucket: bucket.name } });
     const start = (
@@ -119,7 +119,7 @@ function hasWork(sites: BucketSites): boolean {
 }
 
 async function advance(
-  deps: SiteParts,
+  deps: SiteDependencies,
   known: ReplicatedBucket,
   reports: Reports,
   options: CallOptions,
@@ -144,7 +144,7 @@ async function advance(
  * enters its set.
  */
 async function armStandby(
-  deps: SiteParts,
+  deps: SiteDependencies,
   bucket: ReplicatedBucket,
   reports: Reports,
   options: CallOptions,

@@ -12,7 +12,7 @@ import { isHome, isReplicated, type ReplicatedBucket } from '../../../store/cata
 import { isMember } from '../peers.ts';
 import { changedRoles, guaranteesLost } from '../protocol/core/change-roles.ts';
 import { hasSameSiteRole, independent } from '../protocol/core/roles.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import type { ForcedOptions } from '../replication.ts';
 import { withCurrentRoles } from './agree.ts';
@@ -22,7 +22,11 @@ import { releaseStandby, standbyRisks } from './sets/release.ts';
 import { adoptNewerRoles, storeSites } from './store-roles.ts';
 
 /** See `Replication.stopReplicating`. */
-export function stopReplicating(deps: SiteParts, name: string, { force, ...options }: ForcedOptions): Promise<void> {
+export function stopReplicating(
+  deps: SiteDependencies,
+  name: string,
+  { force, ...options }: ForcedOptions,
+): Promise<void> {
   const attempt = async (found: BucketRecord) => {
     if (found.sites === undefined || (!isReplicated(found) && found.sites.dropped === undefined))
       return await optOut(deps, found, options);
@@ -44,7 +48,7 @@ export function stopReplicating(deps: SiteParts, name: string, { force, ...optio
 }
 
 /** Keeps a protected pair from replicating a bucket that is only in this site. */
-async function optOut(deps: SiteParts, found: BucketRecord, options: CallOptions): Promise<void> {
+async function optOut(deps: SiteDependencies, found: BucketRecord, options: CallOptions): Promise<void> {
   const self = (await deps.readGroup(options))?.self;
   if (self === undefined) throw new CopysetError('precondition_failed', `bucket ${found.name} is not replicated`);
   const plan = (now: BucketRecord) => {
@@ -60,7 +64,7 @@ function leads(bucket: BucketRecord): bucket is ReplicatedBucket {
   return isHome(bucket) && bucket.sites.hold !== 'restored';
 }
 
-async function findLosses(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<string[]> {
+async function findLosses(deps: SiteDependencies, bucket: ReplicatedBucket, options: CallOptions): Promise<string[]> {
   const { name, sites } = bucket;
   const { home, self, hold, isIncomplete, dropped } = sites;
   if (hold === 'restored')
@@ -87,7 +91,11 @@ async function findLosses(deps: SiteParts, bucket: ReplicatedBucket, options: Ca
 }
 
 /** Rejects with `conflict` if the home has newer roles, in which this copy may be dropped. */
-async function requireCurrentRoles(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+async function requireCurrentRoles(
+  deps: SiteDependencies,
+  bucket: ReplicatedBucket,
+  options: CallOptions,
+): Promise<void> {
   const { home } = bucket.sites;
   const group = await deps.readGroup(options);
   if (group === undefined || !isMember(group, home)) return;

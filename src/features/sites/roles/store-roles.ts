@@ -39,7 +39,7 @@ import {
   whenRestored,
 } from '../protocol/core/roles.ts';
 import type { BucketName } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { dropCopiesFor } from './drop-copies.ts';
 
@@ -63,7 +63,7 @@ export async function findUnchanged(kv: Kv, bucket: ReplicatedBucket, options: C
 }
 
 /** Commits what `plan` returns for the current record, and resolves with the record as it is afterwards. */
-export async function storeSites(deps: SiteParts, name: BucketName, plan: Plan, options: CallOptions) {
+export async function storeSites(deps: SiteDependencies, name: BucketName, plan: Plan, options: CallOptions) {
   const { kv } = deps.context;
   const attempt = async () => {
     const stored = await findSame(kv, name, options);
@@ -83,7 +83,7 @@ export async function storeSites(deps: SiteParts, name: BucketName, plan: Plan, 
 
 /** Works like `storeSites`, but rejects with `conflict` if this site's role has changed since `bucket` was read. */
 export function changeSites(
-  deps: SiteParts,
+  deps: SiteDependencies,
   bucket: ReplicatedBucket,
   plan: (sites: BucketSites) => ReturnType<Plan>,
   options: CallOptions,
@@ -96,7 +96,12 @@ export function changeSites(
 }
 
 /** Adopts the roles that another site has sent, if they are newer. Resolves with the bucket's record. */
-export async function adoptNewerRoles(deps: SiteParts, own: BucketRecord, heard: SiteRoles, options: CallOptions) {
+export async function adoptNewerRoles(
+  deps: SiteDependencies,
+  own: BucketRecord,
+  heard: SiteRoles,
+  options: CallOptions,
+) {
   if (own.sites !== undefined && haveSameRoles(own.sites, heard)) return own;
   const { kv, random } = deps.context;
   const plan: Plan = async (bucket) => {
@@ -121,7 +126,7 @@ export async function adoptNewerRoles(deps: SiteParts, own: BucketRecord, heard:
  * Returns the transition for a bucket that is not replicated here, although `heard` names this site as its home. If
  * this site has no roles, or older roles of the same lineage, it was restored from a time without replication.
  */
-async function whenForgotten(deps: SiteParts, { sites }: BucketRecord, heard: SiteRoles, options: CallOptions) {
+async function whenForgotten(deps: SiteDependencies, { sites }: BucketRecord, heard: SiteRoles, options: CallOptions) {
   const self = (await deps.readGroup(options))?.self;
   if (self?.name !== heard.home || heard.replicas.length === 0) return undefined;
   if (sites !== undefined && (sites.lineage !== heard.lineage || compareRoles(heard, sites) <= 0)) return undefined;
@@ -129,13 +134,17 @@ async function whenForgotten(deps: SiteParts, { sites }: BucketRecord, heard: Si
 }
 
 /** Records that another site has seen changes which this site has forgotten. */
-export async function noteRestored(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+export async function noteRestored(
+  deps: SiteDependencies,
+  bucket: ReplicatedBucket,
+  options: CallOptions,
+): Promise<void> {
   await changeSites(deps, bucket, whenRestored, options);
 }
 
 /** Returns the commit that stores the transition, and that adapts the links, the reports and the log to it. */
 async function planTransition(
-  deps: SiteParts,
+  deps: SiteDependencies,
   stored: Stored<BucketRecord>,
   { also = {}, ...transition }: Planned,
   options: CallOptions,
@@ -169,7 +178,12 @@ async function planTransition(
  * replicas at that position need no scan. Each replica gets a report with that position, which keeps the log from being
  * trimmed before the replica has asked for it.
  */
-async function continueLog(deps: SiteParts, { id, sites }: ReplicatedBucket, before: SiteRoles, options: CallOptions) {
+async function continueLog(
+  deps: SiteDependencies,
+  { id, sites }: ReplicatedBucket,
+  before: SiteRoles,
+  options: CallOptions,
+) {
   const { inherited, self, replicas } = sites;
   if (inherited === undefined) return [];
   const report = { ...noReport, siteNumber: 0, applied: inherited, contactMs: Math.floor(deps.wallMs()) };
@@ -217,7 +231,11 @@ function outdatedKeys({ id, sites: before }: BucketRecord, { sites: after, start
   ];
 }
 
-function logTransition({ log }: SiteParts, { name: bucket, sites: before }: BucketRecord, after: BucketSites): void {
+function logTransition(
+  { log }: SiteDependencies,
+  { name: bucket, sites: before }: BucketRecord,
+  after: BucketSites,
+): void {
   const { home, epoch, hold, replicas } = after;
   if (hold === 'restored' && before?.hold !== hold)
     log.error('This site has forgotten changes of a bucket, and serves no requests for it.', { bucket });

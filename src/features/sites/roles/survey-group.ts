@@ -4,14 +4,18 @@ import { isReplicated, sitesOf } from '../../../store/catalog/replicated.ts';
 import type { GroupView } from '../peers.ts';
 import { compareRoles } from '../protocol/core/roles.ts';
 import type { Copy } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import type { GroupSurvey, SurveyedBucket } from '../replication.ts';
 import { ignorePassing } from './agree.ts';
 import { askForCopies, describeCopy } from './copies.ts';
 import { adoptNewerRoles } from './store-roles.ts';
 
 /** See `Replication.survey`. */
-export async function surveyGroup(deps: SiteParts, group: GroupView, options: CallOptions): Promise<GroupSurvey> {
+export async function surveyGroup(
+  deps: SiteDependencies,
+  group: GroupView,
+  options: CallOptions,
+): Promise<GroupSurvey> {
   const readOwn = () => deps.context.buckets.where(isReplicated, options);
   const before = await readOwn();
   const copiesBySite = new Map<string, readonly Copy[]>();

@@ -30,7 +30,7 @@ import { returningStandby } from '../protocol/core/change-roles.ts';
 import { haveSameRoles } from '../protocol/core/roles.ts';
 import { setOf } from '../protocol/core/sets.ts';
 import { type Copy, readLostInMove, requestFailover } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/parts.ts';
 import { remedyOf, rolesChanged } from '../protocol/problems.ts';
 import type { TakeOverOptions } from '../replication.ts';
 import { askAbout, findAgreed, type Partner, withCurrentRoles } from './agree.ts';
@@ -50,7 +50,7 @@ type Survey = { readonly bucket: ReplicatedBucket; readonly copies: ReadonlyMap<
 const maxSteps = 4;
 
 /** See `Replication.previewTakeOver`. */
-export function previewTakeOver(deps: SiteParts, name: string, options: CallOptions): Promise<TakeOver> {
+export function previewTakeOver(deps: SiteDependencies, name: string, options: CallOptions): Promise<TakeOver> {
   const preview = async (record: BucketRecord): Promise<TakeOver> => {
     const found = await survey(deps, record, options);
     const plan = await describe(deps, found, options);
@@ -71,7 +71,7 @@ export function previewTakeOver(deps: SiteParts, name: string, options: CallOpti
 }
 
 /** See `Replication.takeOver`. It surveys the sites again after each step, until this site is the home. */
-export async function takeOver(deps: SiteParts, name: string, request: TakeOverOptions) {
+export async function takeOver(deps: SiteDependencies, name: string, request: TakeOverOptions) {
   const { force, isOfSite: isTemporary, abortsUploads = force === true, ...options } = request;
   const plans: TakeOver[] = [];
   const step = async (record: BucketRecord) => {
@@ -101,7 +101,7 @@ export async function takeOver(deps: SiteParts, name: string, request: TakeOverO
 }
 
 async function carryOut(
-  deps: SiteParts,
+  deps: SiteDependencies,
   found: Survey,
   { kind, via }: TakeOver,
   { isTemporary, abortsUploads, ...options }: MoveOptions,
@@ -135,7 +135,7 @@ function homeCannotHandOver({ name, sites: { home, self } }: ReplicatedBucket): 
 }
 
 /** Creates the method with which another site asks this site, as the better successor, to take over first. */
-export function serveFailovers(deps: SiteParts): PeerMethod {
+export function serveFailovers(deps: SiteDependencies): PeerMethod {
   return answering(requestFailover, async (request, peer, options) => {
     const bucket = await findAgreed(deps, request, peer, options);
     return { roles: await forceHere(deps, await survey(deps, bucket, options), options) };
@@ -143,7 +143,7 @@ export function serveFailovers(deps: SiteParts): PeerMethod {
 }
 
 /** Runs step 1. Rejects with `conflict` if another site has newer roles. */
-async function survey(deps: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<Survey> {
+async function survey(deps: SiteDependencies, bucket: BucketRecord, options: CallOptions): Promise<Survey> {
   if (!isReplicated(bucket)) throw new CopysetError('precondition_failed', `Bucket ${bucket.name} is not replicated`);
   const { self, home: source } = bucket.sites;
   const copies = new Map<string, Copy>();
@@ -159,7 +159,7 @@ async function survey(deps: SiteParts, bucket: BucketRecord, options: CallOption
 }
 
 /** Decides from the survey whether a takeover is needed, whether it must be forced, and what it may lose. */
-async function describe(deps: SiteParts, found: Survey, options: CallOptions): Promise<TakeOver> {
+async function describe(deps: SiteDependencies, found: Survey, options: CallOptions): Promise<TakeOver> {
   const { bucket, copies } = found;
   const { home, self, replicas } = bucket.sites;
   if (home !== self) await requireFit(deps, bucket, options);
@@ -220,7 +220,7 @@ function requireReturningStandby({ bucket: { name, sites }, copies }: Survey): v
 }
 
 /** Whether `site` is the ready standby, and neither the arbiter nor another replica knows of a write that it lacks. */
-async function hasEveryWrite(deps: SiteParts, { bucket, copies }: Survey, site: string, options: CallOptions) {
+async function hasEveryWrite(deps: SiteDependencies, { bucket, copies }: Survey, site: string, options: CallOptions) {
   const { standby } = bucket.sites;
   if (standby?.site !== site || standby.state !== 'ready') return false;
   const applied = copies.get(site)?.applied;
@@ -252,7 +252,7 @@ function chooseSuccessor({ bucket, copies }: Survey): string {
 }
 
 /** Runs steps 2 and 3, and resolves with the new roles. */
-async function forceHere(deps: SiteParts, found: Survey, options: CallOptions): Promise<BucketSites> {
+async function forceHere(deps: SiteDependencies, found: Survey, options: CallOptions): Promise<BucketSites> {
   const { bucket, copies } = found;
   const { self, home, hold } = bucket.sites;
   await requireFit(deps, bucket, options);
@@ -279,7 +279,11 @@ async function forceHere(deps: SiteParts, found: Survey, options: CallOptions): 
 }
 
 /** Runs step 3, and then ends the hold. It does nothing unless the bucket has the hold `taking-over`. */
-export async function finishTakeOver(deps: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
+export async function finishTakeOver(
+  deps: SiteDependencies,
+  bucket: BucketRecord,
+  options: CallOptions,
+): Promise<void> {
   if (!isReplicated(bucket) || bucket.sites.hold !== 'taking-over') return;
   await Promise.all(sourcesOf(bucket.sites).map((site) => collectFrom({ deps, bucket, site }, options)));
   const plan = (sites: BucketSites) =>

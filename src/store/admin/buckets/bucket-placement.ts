@@ -26,11 +26,11 @@ import { classWithRule, type PlacementClass, previewClass } from '../../replica/
 import { type CodedClass, requireFit } from '../../replica/core/code-fit.ts';
 import { weakening } from '../../replica/core/may-fail.ts';
 import type { Storage } from '../../startup/storage.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import type { prepareCodedClass } from './coded-classes.ts';
 import { whyOverfilled } from './conversion-space.ts';
 
-export type PlacementDependencies = Pick<ServiceParts, 'storage' | 'jobs'> & {
+export type PlacementDependencies = Pick<ServiceDependencies, 'storage' | 'jobs'> & {
   readonly prepareCode: (wanted: CodedClass, options: CallOptions) => ReturnType<typeof prepareCodedClass>;
 };
 

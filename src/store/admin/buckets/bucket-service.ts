@@ -14,7 +14,7 @@ import { isReplicated, sitesOf } from '../../catalog/replicated.ts';
 import { changeQuota } from '../../maintenance/pending-quotas.ts';
 import { changeBucket, minQuorum } from '../../object/buckets.ts';
 import type { Storage } from '../../startup/storage.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import {
   changePlacement,
   describeLostQuorum,
@@ -33,7 +33,7 @@ const bucketsAtOnce = 16;
  * takes a fraction of a second.
  */
 export function bucketService(
-  deps: PlacementDependencies & Pick<ServiceParts, 'store' | 'mirroredBucket'>,
+  deps: PlacementDependencies & Pick<ServiceDependencies, 'store' | 'mirroredBucket'>,
   { maxCountedVersions = 100_000 } = {},
 ): BucketService {
   const { storage, store, mirroredBucket } = deps;

@@ -3,7 +3,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import type { ClassId } from '../../../contracts/storage/block-address.ts';
 import { classWithCode } from '../../replica/coded-classes.ts';
 import type { CodedClass } from '../../replica/core/code-fit.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { usableBytesOf } from '../status/class-space.ts';
 import { volumeStatuses } from '../volumes/volume-status.ts';
 
@@ -13,7 +13,11 @@ import { volumeStatuses } from '../volumes/volume-status.ts';
  * Rejects like `classWithCode`, or with the error of a journal that cannot be filled.
  */
 export async function prepareCodedClass(
-  { storage, volumeMonitor, maintainJournals }: Pick<ServiceParts, 'storage' | 'volumeMonitor' | 'maintainJournals'>,
+  {
+    storage,
+    volumeMonitor,
+    maintainJournals,
+  }: Pick<ServiceDependencies, 'storage' | 'volumeMonitor' | 'maintainJournals'>,
   wanted: CodedClass,
   call: CallOptions,
 ): Promise<{ readonly classId: ClassId; readonly usableBytes: number }> {

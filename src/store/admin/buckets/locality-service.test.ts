@@ -6,7 +6,7 @@ import { findBucket } from '../../catalog/buckets.ts';
 import { versionCodec, versionKey, versionsIn } from '../../catalog/records/version.ts';
 import { collectRecords } from '../../catalog/stored.ts';
 import { Layouts } from '../../replica/layouts.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { localityService } from './locality-service.ts';
 
 test('a page ends after many blocks, also if the objects are small', async () => {
@@ -24,7 +24,7 @@ test('a page ends after many blocks, also if the objects are small', async () =>
     put: copies.map((copy) => ({ key: versionKey(id, copy), value: versionCodec.encode(copy) })),
   });
   const deps = { storage: { ...storage, layouts: new Layouts(context.kv) }, endpoint: () => 'http://store' };
-  const service = localityService(deps as unknown as ServiceParts);
+  const service = localityService(deps as unknown as ServiceDependencies);
   const first = await service.locateObjects({ bucket: 'models', prefix: '' });
   const second = await service.locateObjects({ bucket: 'models', prefix: '', after: first.next });
   expect([first.objects.length, second.objects.length, second.next]).toEqual([72, 8, undefined]);

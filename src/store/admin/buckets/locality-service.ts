@@ -29,7 +29,7 @@ import { fragmentBytes } from '../../replica/coded/fragments.ts';
 import { wanted } from '../../replica/core/wanted.ts';
 import { namedLevel } from '../../startup/failure-domain.ts';
 import type { Storage } from '../../startup/storage.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 
 /** A page ends early after about this many blocks. An object's size does not tell them, because tensors are cut. */
 const maxPageBlocks = 65_536;
@@ -39,7 +39,7 @@ const manifestsAtOnce = 8;
 /** A store on one machine has no node name. */
 const onlyNode = 'server';
 
-export function localityService(deps: ServiceParts): LocalityService {
+export function localityService(deps: ServiceDependencies): LocalityService {
   const { storage } = deps;
   return {
     async locateObjects(query, options = {}) {
@@ -110,7 +110,7 @@ async function readPage(kv: Kv, bucket: BucketRecord, query: LocateQuery, option
   return { versions, next: undefined };
 }
 
-function servingNodes({ cluster, storage, endpoint }: ServiceParts): ServingNode[] {
+function servingNodes({ cluster, storage, endpoint }: ServiceDependencies): ServingNode[] {
   if (cluster === undefined) return [{ name: onlyNode, endpoint: endpoint() }];
   const disks = storage.registry.all().filter(({ entry }) => !isUrl(entry.path));
   const zones = new Map(disks.map(({ node, entry }) => [node, namedLevel(entry.domain, 'zone')]));

@@ -29,12 +29,15 @@ import {
 import { adoptTeamLimits, changeTeamLimits, findOldestKey } from '../../catalog/team-limits.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { newAccessKey } from '../../startup/directory/root-key.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { changedLimits, changesLimits, refuseLimitsOfChild } from './limit-changes.ts';
 import { replaceRootKey } from './replace-root-key.ts';
 import { findOtherHome, removeEverywhere, requireConfirmed, requireCurrentKeys } from './revoke.ts';
 
-type Dependencies = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group' | 'admittedNodes'>;
+type Dependencies = Pick<
+  ServiceDependencies,
+  'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group' | 'admittedNodes'
+>;
 
 type KeyChange = Parameters<AccessKeyService['setKey']>[0];
 

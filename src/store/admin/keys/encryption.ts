@@ -9,11 +9,11 @@ import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import { readUsedKeys } from '../../catalog/used-keys.ts';
 import type { KeyReport, NodeReport } from '../../cluster/node-calls.ts';
 import { rewrapAll } from '../../object/encryption/rewrap.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 
 const maxFindings = 100;
 
-export function encryptionService({ storage: { context }, jobs, cluster }: ServiceParts): EncryptionService {
+export function encryptionService({ storage: { context }, jobs, cluster }: ServiceDependencies): EncryptionService {
   const rewrap = async (job: JobControl) => {
     let kept = 0;
     await rewrapAll(context, {
@@ -33,7 +33,7 @@ export function encryptionService({ storage: { context }, jobs, cluster }: Servi
   return { rewrapKeys: (_, options) => jobs.follow(jobs.start({ kind: 'rewrap', unit: 'records' }, rewrap), options) };
 }
 
-export async function keyReport({ storage }: ServiceParts): Promise<KeyReport> {
+export async function keyReport({ storage }: ServiceDependencies): Promise<KeyReport> {
   const { ring, service } = storage.context.keys ?? {};
   const failures = service?.problem === undefined ? [] : [service.problem];
   const file = await ring?.reread().catch((error: unknown) => void failures.push(toCopysetError(error).message));
@@ -41,7 +41,7 @@ export async function keyReport({ storage }: ServiceParts): Promise<KeyReport> {
   return { currentKey: keys.find(({ state }) => state === 'current')?.id, ids: keys.map(({ id }) => id), failures };
 }
 
-export async function encryptionStatus(deps: ServiceParts, options: CallOptions): Promise<EncryptionStatus> {
+export async function encryptionStatus(deps: ServiceDependencies, options: CallOptions): Promise<EncryptionStatus> {
   const { kv, keys } = deps.storage.context;
   const neededKeys = await readUsedKeys(kv, options);
   const { ids, ...own } = await keyReport(deps);

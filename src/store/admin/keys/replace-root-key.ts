@@ -21,9 +21,12 @@ import { allEdges, edgeCodec } from '../../catalog/records/attachment.ts';
 import { collectRecords } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { newAccessKey } from '../../startup/directory/root-key.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 
-type Dependencies = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group' | 'admittedNodes'>;
+type Dependencies = Pick<
+  ServiceDependencies,
+  'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group' | 'admittedNodes'
+>;
 type Input = Parameters<AccessKeyService['replaceRootKey']>[0];
 
 const maxExamples = 5;

@@ -4,9 +4,9 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { nameSites, throwIfUnconfirmed } from '../../../contracts/admin/unconfirmed-sites.ts';
 import { type AccessKeyRecord, findWithDescendants, removeAccessKey } from '../../catalog/access-keys.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 
-type Dependencies = Pick<ServiceParts, 'group'>;
+type Dependencies = Pick<ServiceDependencies, 'group'>;
 
 /** Resolves with the name of the group's home if that is another site. */
 export async function findOtherHome({ group }: Dependencies, options: CallOptions): Promise<string | undefined> {

@@ -22,12 +22,12 @@ import {
   switchKey,
 } from '../../catalog/access-keys.ts';
 import { newAccessKey } from '../../startup/directory/root-key.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { checkName, setKey } from './access-key-service.ts';
 import { changedLimits } from './limit-changes.ts';
 import { removeEverywhere, requireConfirmed, requireCurrentKeys } from './revoke.ts';
 
-type Dependencies = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'group' | 'signOn' | 'kubernetes'>;
+type Dependencies = Pick<ServiceDependencies, 'storage' | 'account' | 'dataKey' | 'group' | 'signOn' | 'kubernetes'>;
 
 /** By default, a session can last for a working day. */
 const nobody: RoleTrust = { accessKeys: [], groups: [], subjects: [], audiences: [], maxSessionSeconds: 8 * 3600 };

@@ -17,7 +17,7 @@ import { type Holdings, haveLastCopies, inClasses, weakenedClasses } from '../..
 import { readHoldings } from '../../replica/holdings.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
 import type { Storage } from '../../startup/storage.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { locateMembers } from '../status/catalog-machines.ts';
 import { whyCatalogStops } from '../status/catalog-survival.ts';
 import { gatherReports, silentNodes, withOwnReport } from '../status/node-reports.ts';
@@ -53,12 +53,12 @@ export type CheckedChange = FoundNode &
 
 const refusal = (message: string) => new CopysetError('precondition_failed', message);
 
-export function clusterOf({ cluster }: ServiceParts): Cluster {
+export function clusterOf({ cluster }: ServiceDependencies): Cluster {
   if (cluster !== undefined) return cluster;
   throw refusal('This store runs on one machine and has no nodes. `copyset volume` manages its disks.');
 }
 
-export function findNode(deps: ServiceParts, name: string): FoundNode {
+export function findNode(deps: ServiceDependencies, name: string): FoundNode {
   const { nodes } = clusterOf(deps);
   const [record, disks] = [nodes.find((node) => node.name === name), disksByNode(deps.storage.registry).get(name)];
   const isAdmitted = deps.admittedNodes?.().some((node) => node.name === name) === true;
@@ -67,12 +67,12 @@ export function findNode(deps: ServiceParts, name: string): FoundNode {
   throw new CopysetError('not_found', `There is no node ${name}. The nodes of this site are ${known}.`);
 }
 
-export function hasDisksUp(deps: ServiceParts, node: string): boolean {
+export function hasDisksUp(deps: ServiceDependencies, node: string): boolean {
   const { registry } = deps.storage;
   return findNode(deps, node).disks.some(({ entry }) => entry.state === 'active' && registry.isAvailable(entry.id));
 }
 
-export async function findDatabase(deps: ServiceParts, call: CallOptions): Promise<CatalogDatabase | undefined> {
+export async function findDatabase(deps: ServiceDependencies, call: CallOptions): Promise<CatalogDatabase | undefined> {
   const cluster = clusterOf(deps);
   const surveying = deps.voters?.describe(call) ?? cluster.surveyDatabase();
   const [members, reports] = await Promise.all([surveying, gatherReports(deps, call)]);
@@ -105,7 +105,7 @@ export function whyCatalogNeeds(
 }
 
 /** A node is drained or replaced so that its machine can be switched off. */
-async function catalogRefusal(deps: ServiceParts, { node, by, undo, force }: NodeChange, call: CallOptions) {
+async function catalogRefusal(deps: ServiceDependencies, { node, by, undo, force }: NodeChange, call: CallOptions) {
   if (force === true || undo === true || by === node || findNode(deps, node).record?.isLive !== true) return undefined;
   if (deps.voters !== undefined) {
     const need = await deps.voters.whyNeeded(node, call);
@@ -116,7 +116,7 @@ async function catalogRefusal(deps: ServiceParts, { node, by, undo, force }: Nod
 }
 
 export async function checkNodeChange(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   change: NodeChange,
   call: CallOptions,
 ): Promise<CheckedChange> {
@@ -163,7 +163,7 @@ export async function checkNodeChange(
 }
 
 function affectedDisks(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   { change, by, undo }: NodeChange,
   node: FoundNode,
 ): readonly RegisteredVolume[] {
@@ -205,7 +205,7 @@ function affectedDisks(
 }
 
 /** The layouts do not show that a block was written while one of its other nodes was down, but this search does. */
-async function refuseWhileDataIsMissing(deps: ServiceParts, node: string, call: CallOptions): Promise<void> {
+async function refuseWhileDataIsMissing(deps: ServiceDependencies, node: string, call: CallOptions): Promise<void> {
   const reports = await gatherReports(deps, call);
   for await (const { object } of findLostObjects(deps.storage, call))
     throw refusal(

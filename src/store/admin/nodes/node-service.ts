@@ -22,7 +22,7 @@ import { changeManyVolumes } from '../../replica/change-volumes.ts';
 import { atCommit } from '../../replica/holdings.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
 import { sharesDiskWith } from '../../startup/volumes/volumes.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { listBackends } from '../status/site-status.ts';
 import { giveUpOwnDisks } from '../volumes/gone-disks.ts';
 import { refuseOnlyCopies } from '../volumes/only-copies.ts';
@@ -44,7 +44,7 @@ import { changeMaintenance, checkStop } from './node-stops.ts';
 /** A hard disk can receive about this much while it also serves clients. */
 const assumedPerSecond = { bytes: 50e6, blocks: 500 };
 
-export function nodeService(deps: ServiceParts): NodeService {
+export function nodeService(deps: ServiceDependencies): NodeService {
   const { jobs } = deps;
   deps.cluster?.answerDiskWork({
     useNew: (request, call) => useNewDisks(deps, request, call),
@@ -75,13 +75,13 @@ export function nodeService(deps: ServiceParts): NodeService {
 }
 
 /** A running replacement creates no volume on a disk that is swapped later, so that disk needs a new job. */
-function scopeOf({ storage: { registry } }: ServiceParts, { node, by }: NodeChange): string | undefined {
+function scopeOf({ storage: { registry } }: ServiceDependencies, { node, by }: NodeChange): string | undefined {
   if (by !== node) return undefined;
   const ids = (disksByNode(registry).get(node) ?? []).map(({ entry }) => entry.id);
   return ids.filter((id) => !registry.isAvailable(id)).join();
 }
 
-async function changeNode(deps: ServiceParts, change: NodeChange, job: JobControl): Promise<void> {
+async function changeNode(deps: ServiceDependencies, change: NodeChange, job: JobControl): Promise<void> {
   const { storage } = deps;
   const { disks, classes, copies, record, holdings, check } = await checkNodeChange(deps, change, job);
   const ids = disks.map(({ entry }) => entry.id);
@@ -137,7 +137,7 @@ async function changeNode(deps: ServiceParts, change: NodeChange, job: JobContro
  * The disks of the nodes that a recovery of the catalog has left out. They are given up together, because the repair of
  * one such node would wait for the others, which cannot return without an invitation.
  */
-function disksLostInRecovery(deps: ServiceParts): VolumeId[] {
+function disksLostInRecovery(deps: ServiceDependencies): VolumeId[] {
   return (deps.admittedNodes?.() ?? [])
     .map(({ name }) => findNode(deps, name))
     .flatMap(({ record, disks }) => (record === undefined ? disks.map(({ entry }) => entry.id) : []))
@@ -146,7 +146,7 @@ function disksLostInRecovery(deps: ServiceParts): VolumeId[] {
 
 /** Lets the node create volumes on its new disks. Rejects if it has no disks that are up afterwards. */
 async function createVolumes(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   { node, force = false }: NodeChange,
   former: readonly VolumeId[],
   job: JobControl,
@@ -169,7 +169,11 @@ async function createVolumes(
  * what the operator should know about each path. Without `force`, it rejects and changes nothing if a disk seems not to
  * be mounted. It is safe to repeat.
  */
-async function useNewDisks(deps: ServiceParts, { former, force }: NewDisks, call: CallOptions): Promise<Finding[]> {
+async function useNewDisks(
+  deps: ServiceDependencies,
+  { former, force }: NewDisks,
+  call: CallOptions,
+): Promise<Finding[]> {
   const { storage, directory } = deps;
   const node = deps.cluster?.name ?? '';
   const own = () => disksByNode(storage.registry).get(node) ?? [];
@@ -194,7 +198,7 @@ async function useNewDisks(deps: ServiceParts, { former, force }: NewDisks, call
 }
 
 async function replaceDisk(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   old: RegisteredVolume,
   force: boolean,
   call: CallOptions,
@@ -211,7 +215,7 @@ async function replaceDisk(
   return other && 'is on the root file system. If its disk is not mounted, move it with `copyset volume replace`.';
 }
 
-async function estimate(deps: ServiceParts, change: NodeChange, options: CallOptions): Promise<MoveEstimate> {
+async function estimate(deps: ServiceDependencies, change: NodeChange, options: CallOptions): Promise<MoveEstimate> {
   const { disks, incoming } = await checkNodeChange(deps, change, options);
   const bytesPerSecond = deps.repairRate ?? assumedPerSecond.bytes;
   const sizes = [...incoming.values()];

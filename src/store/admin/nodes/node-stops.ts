@@ -5,7 +5,7 @@ import type { NodeService, StopCheck } from '../../../contracts/admin/node-servi
 import type { Survival } from '../../../contracts/admin/site-status.ts';
 import { setMaintenance, tryMaintenance } from '../../catalog/nodes.ts';
 import { readHoldings } from '../../replica/holdings.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { whyCatalogStops, withCatalog } from '../status/catalog-survival.ts';
 import { gatherReports } from '../status/node-reports.ts';
 import { nodePlaces } from '../status/site-status.ts';
@@ -14,7 +14,7 @@ import { checkFreeSpace } from '../volumes/volume-status.ts';
 import { clusterOf, findDatabase, findNode, whyCatalogNeeds } from './node-checks.ts';
 
 /** Asks every node and every volume, and returns what the site survives without the given nodes. */
-async function surveyWithout(deps: ServiceParts, without: readonly string[], call: CallOptions) {
+async function surveyWithout(deps: ServiceDependencies, without: readonly string[], call: CallOptions) {
   const { storage, volumeMonitor } = deps;
   const { signal = new AbortController().signal } = call;
   const [database, reports] = await Promise.all([
@@ -36,7 +36,7 @@ const waitingAdvice =
   'Wait until the other nodes are up and out of maintenance, they reach each other, their clocks are right, ' +
   'no volume is full, conversions have ended, and `copyset status` says that the data is safe.';
 
-function nodesInMaintenance(deps: ServiceParts): string[] {
+function nodesInMaintenance(deps: ServiceDependencies): string[] {
   return clusterOf(deps).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
 }
 
@@ -47,7 +47,7 @@ const minBackoffMs = 200;
 
 /** Implements the operation `setMaintenance`. */
 export async function changeMaintenance(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   { node, isOn = false, force = false }: MaintenanceChange,
   call: CallOptions,
 ): Promise<Survival> {
@@ -70,7 +70,7 @@ type Stop = { readonly node: string; readonly force: boolean };
  * a voter that the site had decided to remove or defragment. Two commands can each be refused because of the other's
  * flag. They then try again in the order of their nodes' names, so that one of the nodes may stop.
  */
-async function beginMaintenance(deps: ServiceParts, stop: Stop, call: CallOptions): Promise<Survival> {
+async function beginMaintenance(deps: ServiceDependencies, stop: Stop, call: CallOptions): Promise<Survival> {
   const { kv, clock } = deps.storage.repair;
   const { random } = deps.storage.context;
   // The site sees only the flags of nodes that have a record.
@@ -93,7 +93,7 @@ async function beginMaintenance(deps: ServiceParts, stop: Stop, call: CallOption
 }
 
 /** `rivals` are the other nodes whose flags may still be withdrawn. */
-async function checkMarked(deps: ServiceParts, { node, force }: Stop, call: CallOptions) {
+async function checkMarked(deps: ServiceDependencies, { node, force }: Stop, call: CallOptions) {
   const cluster = clusterOf(deps);
   await cluster.refresh(call);
   const rivals = cluster.nodes.filter(
@@ -113,7 +113,7 @@ async function checkMarked(deps: ServiceParts, { node, force }: Stop, call: Call
 }
 
 /** Implements the operation of the same name. */
-export async function checkStop(deps: ServiceParts, call: CallOptions): Promise<StopCheck> {
+export async function checkStop(deps: ServiceDependencies, call: CallOptions): Promise<StopCheck> {
   const { cluster } = deps;
   if (cluster === undefined) return {};
   await cluster.refresh(call);

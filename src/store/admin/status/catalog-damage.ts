@@ -6,14 +6,14 @@ import { withIssues } from '../../../contracts/admin/causes.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import { issue } from '../../../contracts/admin/issues.ts';
 import { describeDamage } from '../../startup/catalog/verify-catalog.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { atBestDegraded } from './safety.ts';
 
 const command = 'copyset catalog verify';
 
 /** Adds the damage to the status. If the status itself needs a damaged record, its error gets the remedy. */
 export async function withCatalogDamage(
-  { catalogScrubber, directory }: ServiceParts,
+  { catalogScrubber, directory }: ServiceDependencies,
   reading: Promise<StoreStatus>,
   options: CallOptions,
 ): Promise<StoreStatus> {

@@ -7,9 +7,9 @@ import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import type { DateService, UnconfirmedDate } from '../../../contracts/admin/date-service.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import type { NodeStatus } from '../../../contracts/admin/site-status.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 
-export function dateService({ date, cluster }: ServiceParts): DateService {
+export function dateService({ date, cluster }: ServiceDependencies): DateService {
   return {
     confirmDate: async (input, options = {}) => {
       await cluster?.refresh(options);
@@ -21,7 +21,7 @@ export function dateService({ date, cluster }: ServiceParts): DateService {
 }
 
 /** Adds the clocks of the nodes, and a date that the store doubts, to the status. */
-export function withClocks(status: StoreStatus, { date, cluster }: ServiceParts): StoreStatus {
+export function withClocks(status: StoreStatus, { date, cluster }: ServiceDependencies): StoreStatus {
   const nodes = status.nodes?.map((node): NodeStatus => {
     const clockSkewMs = cluster?.clocks.skewMsOf(node.name);
     return { ...node, clockSkewMs, hasWrongClock: cluster?.clocks.isWrong(node.name) };

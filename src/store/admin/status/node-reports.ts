@@ -11,9 +11,9 @@ import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { NodeReport } from '../../cluster/node-calls.ts';
 import { maxReportedBlocks } from '../../replica/readability.ts';
 import { fullPostgres } from '../../startup/catalog/shared-catalog.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 
-export function ownReport(deps: ServiceParts): NodeReport {
+export function ownReport(deps: ServiceDependencies): NodeReport {
   const { jobs, positions, garbageObstacle, observations, storage, cluster, directory } = deps;
   const unlisted = directory.knownAtStart.filter(({ id }) => storage.registry.get(id) === undefined);
   return {
@@ -41,7 +41,7 @@ export function ownReport(deps: ServiceParts): NodeReport {
 
 /** The reports of the other nodes that answer, by name. It also records which blocks they cannot read. */
 export async function gatherReports(
-  { cluster }: ServiceParts,
+  { cluster }: ServiceDependencies,
   options?: CallOptions,
 ): Promise<Map<string, NodeReport>> {
   const reports = new Map(await cluster?.reports(options));
@@ -51,18 +51,21 @@ export async function gatherReports(
 }
 
 /** The other nodes that hold their lease, but have no report among `reports`. */
-export function silentNodes({ cluster }: ServiceParts, reports: ReadonlyMap<string, NodeReport>): string[] {
+export function silentNodes({ cluster }: ServiceDependencies, reports: ReadonlyMap<string, NodeReport>): string[] {
   const live = cluster?.nodes.flatMap(({ name, isLive }) => (isLive ? name : [])) ?? [];
   return live.filter((name) => name !== cluster?.name && !reports.has(name));
 }
 
 /** Adds the report of this node to those of the others. */
-export function withOwnReport(deps: ServiceParts, others: ReadonlyMap<string, NodeReport>): Map<string, NodeReport> {
+export function withOwnReport(
+  deps: ServiceDependencies,
+  others: ReadonlyMap<string, NodeReport>,
+): Map<string, NodeReport> {
   return new Map(deps.cluster && [...others, [deps.cluster.name, ownReport(deps)]]);
 }
 
 export async function allSystemDiskIssues(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   others: ReadonlyMap<string, NodeReport>,
   options: CallOptions,
 ): Promise<Issue[]> {
@@ -72,7 +75,7 @@ export async function allSystemDiskIssues(
   ];
 }
 
-export function allAuditIssues(deps: ServiceParts, others: ReadonlyMap<string, NodeReport>): Issue[] {
+export function allAuditIssues(deps: ServiceDependencies, others: ReadonlyMap<string, NodeReport>): Issue[] {
   return [
     ...unreadLogIssues(deps.auditTrouble?.(), deps.cluster?.name),
     ...[...others].flatMap(([node, { auditTrouble }]) => unreadLogIssues(auditTrouble, node)),
@@ -80,7 +83,10 @@ export function allAuditIssues(deps: ServiceParts, others: ReadonlyMap<string, N
 }
 
 /** The jobs of all nodes. In a site, their repairs appear as one job with the id `repair`. */
-export function siteJobs({ cluster }: Pick<ServiceParts, 'cluster'>, reports: readonly NodeReport[]): JobProgress[] {
+export function siteJobs(
+  { cluster }: Pick<ServiceDependencies, 'cluster'>,
+  reports: readonly NodeReport[],
+): JobProgress[] {
   const jobs = reports.flatMap((report) => report.jobs);
   const repair = cluster && combineRepairs(jobs);
   return repair === undefined ? jobs : [repair, ...jobs.filter(({ kind }) => kind !== 'repair')];

@@ -10,11 +10,11 @@ import type { OldCatalogService } from '../../../contracts/admin/old-catalog.ts'
 import { raiseTokens } from '../../catalog/app-locks.ts';
 import { readNewestMark } from '../../catalog/history.ts';
 import { enqueueLost } from '../../maintenance/missing-copies.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { refuseWithheld, takeVolumes } from '../volumes/withheld-volumes.ts';
 import { atBestDegraded } from './safety.ts';
 
-export function oldCatalogService(deps: ServiceParts): OldCatalogService {
+export function oldCatalogService(deps: ServiceDependencies): OldCatalogService {
   const { storage, history, wakeRepair } = deps;
   return {
     takeVolumes: (input, options = {}) => takeVolumes(deps, input, options),
@@ -34,7 +34,7 @@ export function oldCatalogService(deps: ServiceParts): OldCatalogService {
 
 /** Returns the status that `readStatus` reads, with an old catalog as a problem. */
 export async function withOldCatalog(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   readStatus: () => Promise<StoreStatus>,
   options: CallOptions,
 ): Promise<StoreStatus> {

@@ -7,14 +7,14 @@ import { issue } from '../../../contracts/admin/issues.ts';
 import type { Report } from '../feature.ts';
 import { encryptionProblems, encryptionStatus } from '../keys/encryption.ts';
 import { unknownKeyProblems } from '../keys/replace-root-key.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { volumeStatuses } from '../volumes/volume-status.ts';
 import { tierWarnings } from './cache-warnings.ts';
 import { dateWarning } from './clocks.ts';
 import { diskErrorsOf } from './early-warnings.ts';
 
 /** Returns a function for each part. Call them independently, because those that read the catalog can hang or fail. */
-export function ownReports(deps: ServiceParts): ((options: CallOptions) => Promise<Report>)[] {
+export function ownReports(deps: ServiceDependencies): ((options: CallOptions) => Promise<Report>)[] {
   const { storage, volumeMonitor, cluster, identity } = deps;
   const ofVolumes = async () => {
     const own = storage.registry.all().filter(({ node }) => node === cluster?.name);
@@ -38,7 +38,14 @@ export function ownReports(deps: ServiceParts): ((options: CallOptions) => Promi
 }
 
 /** The issues that this node has in its memory. They are known even while the catalog does not answer. */
-export function knownIssues({ catalog, catalogScrubber, history, date, cluster, tiers }: ServiceParts): BareIssue[] {
+export function knownIssues({
+  catalog,
+  catalogScrubber,
+  history,
+  date,
+  cluster,
+  tiers,
+}: ServiceDependencies): BareIssue[] {
   const issues: (BareIssue | false | undefined)[] = [
     catalog.readOnlyIssue(),
     catalogScrubber.knowsDamage && { code: 'catalog.damaged', about: {} },

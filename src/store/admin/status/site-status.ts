@@ -16,7 +16,7 @@ import { disksByNode } from '../../cluster/lost-nodes.ts';
 import type { NodeReport } from '../../cluster/node-calls.ts';
 import { namedLevel } from '../../startup/failure-domain.ts';
 import type { Storage } from '../../startup/storage.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 
 /** `reports` has the other nodes that have just answered. Only a site with its own etcd has `admitted` nodes. */
 export function nodeStatuses(
@@ -86,7 +86,7 @@ export function nodeWithoutLease(name: string, address: string): NodeStatus {
 }
 
 /** Implements the operation of the same name. */
-export function listBackends({ cluster, storage, identity }: ServiceParts): BalancedNode[] {
+export function listBackends({ cluster, storage, identity }: ServiceDependencies): BalancedNode[] {
   if (cluster === undefined) return [{ name: 'server', backend: identity.backend, isLeaving: false }];
   if (cluster.problem !== undefined) throw cluster.problem;
   const inUse = storage.registry.all().filter(({ entry }) => entry.state !== 'retired' && !isUrl(entry.path));

@@ -18,7 +18,7 @@ import {
 import { type ServingNode, type SurvivalQuestion, survivalOf, type UsedClass } from '../../replica/survival.ts';
 import { namedLevel } from '../../startup/failure-domain.ts';
 import type { Storage } from '../../startup/storage.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { silentNodes } from './node-reports.ts';
 import { nodeStatuses } from './site-status.ts';
 
@@ -41,7 +41,7 @@ export function servingNodes(
  * failed, so its disks do not count.
  */
 export function currentQuestion(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   reports: ReadonlyMap<string, NodeReport>,
   holdings: Holdings,
 ): SurvivalQuestion {

@@ -5,7 +5,7 @@ import { throwIfBug } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 
 const timeoutMs = 10_000;
 
@@ -14,7 +14,7 @@ const timeoutMs = 10_000;
  * they are, so the caller should ask again.
  */
 export async function giveUpGoneDisks(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   volumes: readonly RegisteredVolume[],
   call: CallOptions,
 ): Promise<VolumeId[]> {
@@ -36,7 +36,7 @@ export async function giveUpGoneDisks(
 
 /** Like `giveUpGoneDisks`, for the disks of this machine. */
 export async function giveUpOwnDisks(
-  { storage, volumeMonitor }: ServiceParts,
+  { storage, volumeMonitor }: ServiceDependencies,
   ids: readonly VolumeId[],
   { signal = new AbortController().signal }: CallOptions,
 ): Promise<VolumeId[]> {

@@ -3,14 +3,14 @@ import { retry } from '../../../base/async/retry.ts';
 import { type CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { JobControl } from '../../../base/jobs/jobs.ts';
 import { systemRandom } from '../../../base/random.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 
 /** The pauses add up to about two minutes, which is longer than a failover of the database. */
 const policy = { maxAttempts: 120, firstPauseMs: 200, maxPauseMs: 2_000 };
 
 /** Repeats `step` after such a failure, so it must be safe to repeat. A store on one machine has no such outages. */
 export function despiteOutages<T>(
-  { cluster, storage }: ServiceParts,
+  { cluster, storage }: ServiceDependencies,
   job: JobControl,
   step: () => Promise<T>,
 ): Promise<T> {

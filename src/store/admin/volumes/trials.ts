@@ -10,12 +10,12 @@ import { printClass } from '../../layout/layout.ts';
 import { SharedDisks } from '../../maintenance/shared-disks.ts';
 import { takesFragments } from '../../replica/core/code-fit.ts';
 import { slotsNeeded } from '../../replica/core/spare.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { usedClasses } from '../status/survival.ts';
 
 /** Returns the entries whose domains change once this volume has left. */
 export async function movedWithout(
-  { storage, directory }: ServiceParts,
+  { storage, directory }: ServiceDependencies,
   id: VolumeId,
   call: CallOptions,
 ): Promise<VolumeEntry[]> {
@@ -34,7 +34,7 @@ export function countDomains(entries: readonly VolumeEntry[]): number {
 
 /** Asks for --force if a volume at this path would end a trial, and leave too few disks for the writes of a bucket. */
 export async function refuseEndOfTrial(
-  { storage, directory }: ServiceParts,
+  { storage, directory }: ServiceDependencies,
   path: string,
   call: CallOptions,
 ): Promise<void> {

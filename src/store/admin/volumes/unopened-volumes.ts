@@ -12,7 +12,7 @@ import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import type { WithheldVolume } from '../../../contracts/admin/old-catalog.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { NodeReport, UnlistedVolume } from '../../cluster/node-calls.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { withheldProblem, withheldVolumes } from './withheld-volumes.ts';
 
 type UnopenedVolumes = {
@@ -28,7 +28,7 @@ type Explanation = { readonly issue: Issue; readonly reason?: string };
 
 /** `reports` are those of all nodes, including this one. */
 export async function findUnopened(
-  { storage, history }: ServiceParts,
+  { storage, history }: ServiceDependencies,
   reports: readonly NodeReport[],
   call: CallOptions,
 ): Promise<UnopenedVolumes> {

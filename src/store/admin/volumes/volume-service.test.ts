@@ -13,7 +13,7 @@ import type { RegisteredVolume } from '../../replica/volume-registry.ts';
 import { cannotWrite } from '../../volume/failures.ts';
 import type { MemoryVolume } from '../../volume/memory/memory-volume.ts';
 import type { BlockStat } from '../../volume/volume.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { volumeService } from './volume-service.ts';
 
 function serviceOf(memory: MemoryStorage) {
@@ -37,7 +37,7 @@ function serviceOf(memory: MemoryStorage) {
     teamUsage: () => [],
     failingJobs: () => [],
   };
-  return volumeService(deps as unknown as ServiceParts);
+  return volumeService(deps as unknown as ServiceDependencies);
 }
 
 test('a drain ends although a block has no readable copy on any volume', async () => {

@@ -40,7 +40,7 @@ import { whyCodesDoNotFit } from '../../replica/core/code-fit.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
 import type { Storage } from '../../startup/storage.ts';
 import { sharesDiskWith } from '../../startup/volumes/volumes.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { refuseWeakening } from '../status/survival.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
 import { despiteOutages } from './outages.ts';
@@ -52,7 +52,7 @@ import { waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
 export const operatorReason = 'asked for by an operator';
 const maxAdditions = 256;
 
-export function volumeService(deps: ServiceParts): VolumeService {
+export function volumeService(deps: ServiceDependencies): VolumeService {
   const { jobs } = deps;
   // An interrupted command may still be creating its volume. Each path has its own queue, because a disk can hang.
   const additions = new BoundedMap<string, Semaphore>(maxAdditions);
@@ -88,7 +88,7 @@ export function findRegistered(storage: Storage, id: string): RegisteredVolume {
 }
 
 async function addVolume(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   { force, ...input }: NewVolume & Forcing,
   options: CallOptions,
 ): Promise<AddedVolume> {
@@ -107,7 +107,7 @@ async function addVolume(
 }
 
 async function setVolume(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   { volume, kind, weight, force }: VolumeSettings,
   options: CallOptions,
 ): Promise<VolumeStatus> {
@@ -127,7 +127,7 @@ async function setVolume(
  * survive less. The checks are part of the commit, so that two drains cannot both take the last spare disk.
  */
 async function changeVolume(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   id: VolumeId,
   to: Partial<VolumeEntry>,
   { force, ...options }: CallOptions & Forcing,
@@ -167,7 +167,7 @@ async function refuseEngineForDisk(storage: Storage, id: VolumeId, options: Call
   refuseIfCodeNeeds(id, inUse, { before, after: before.filter((entry) => entry.id !== id) });
 }
 
-async function reweightVolumes(deps: ServiceParts, volume: string | undefined, options: CallOptions) {
+async function reweightVolumes(deps: ServiceDependencies, volume: string | undefined, options: CallOptions) {
   const { storage, volumeMonitor } = deps;
   await deps.cluster?.refresh(options);
   await reweight(storage, volume === undefined ? undefined : findRegistered(storage, volume).entry.id, options);
@@ -176,13 +176,17 @@ async function reweightVolumes(deps: ServiceParts, volume: string | undefined, o
   return volumeStatuses(storage, volumeMonitor, active);
 }
 
-export async function register(deps: ServiceParts, added: NewMember, options: CallOptions): Promise<RegisteredVolume> {
+export async function register(
+  deps: ServiceDependencies,
+  added: NewMember,
+  options: CallOptions,
+): Promise<RegisteredVolume> {
   const registered = await registerVolume(deps.storage.repair, added, options);
   await refreshLayouts(deps, options);
   return registered;
 }
 
-async function refreshLayouts({ storage, wakeRepair }: ServiceParts, options: CallOptions): Promise<void> {
+async function refreshLayouts({ storage, wakeRepair }: ServiceDependencies, options: CallOptions): Promise<void> {
   for (const { classId } of storage.layouts.allCached()) await storage.layouts.refresh(classId, options);
   wakeRepair();
 }
@@ -190,7 +194,11 @@ async function refreshLayouts({ storage, wakeRepair }: ServiceParts, options: Ca
 type EmptyRequest = Forcing & { readonly volume: string; readonly state: Extract<VolumeState, 'draining' | 'retired'> };
 
 /** Takes the volume out of all layouts and waits until its blocks are on other volumes. */
-async function emptyVolume(deps: ServiceParts, { volume, state, force }: EmptyRequest, job: JobControl): Promise<void> {
+async function emptyVolume(
+  deps: ServiceDependencies,
+  { volume, state, force }: EmptyRequest,
+  job: JobControl,
+): Promise<void> {
   const { storage, volumeMonitor } = deps;
   const registered = findRegistered(storage, volume);
   if (registered.entry.state !== state && registered.entry.state !== 'lost') {
@@ -219,7 +227,7 @@ async function emptyVolume(deps: ServiceParts, { volume, state, force }: EmptyRe
 }
 
 /** New shares do not help against a whole key, so the operator must learn of it before the disk is given away. */
-async function eraseRootKey(deps: ServiceParts, { entry, isOnOtherNode }: RegisteredVolume, job: JobControl) {
+async function eraseRootKey(deps: ServiceDependencies, { entry, isOnOtherNode }: RegisteredVolume, job: JobControl) {
   if (isOnOtherNode || isUrl(entry.path)) return await deps.keyShares?.renew();
   if ((await deps.keyShares?.mayKeepKey(entry.id)) !== true) return;
   const problem =
@@ -242,7 +250,11 @@ function retiredState({ registry }: Storage, id: VolumeId): 'draining' | 'retire
  * Throws if the remaining volumes would have fewer failure domains than the number of copies of any bucket, or than the
  * store's default, unless that follows the domains. That data would then stay short of copies.
  */
-async function refuseIfTooFew(deps: ServiceParts, leaving: RegisteredVolume, options: CallOptions): Promise<void> {
+async function refuseIfTooFew(
+  deps: ServiceDependencies,
+  leaving: RegisteredVolume,
+  options: CallOptions,
+): Promise<void> {
   const { storage } = deps;
   const left = activeEntries(storage).filter(({ id }) => id !== leaving.entry.id);
   const domains = countDomains(withDomains(left, await movedWithout(deps, leaving.entry.id, options)));
@@ -271,7 +283,12 @@ function activeEntries({ registry }: Storage): VolumeEntry[] {
 }
 
 /** A directory on the disk of another volume joins that volume's failure domain, so it adds no disk. */
-async function refuseUsedDisk(deps: ServiceParts, old: RegisteredVolume, path: string, job: JobControl): Promise<void> {
+async function refuseUsedDisk(
+  deps: ServiceDependencies,
+  old: RegisteredVolume,
+  path: string,
+  job: JobControl,
+): Promise<void> {
   const { storage, volumeMonitor } = deps;
   const names = await raceAbort(diskNamesOfNew(path), job.signal);
   const own = storage.registry.holding().filter(({ isOnOtherNode }) => !isOnOtherNode);
@@ -299,7 +316,11 @@ async function refuseUsedDisk(deps: ServiceParts, old: RegisteredVolume, path: s
 type Replacement = Forcing & { readonly volume: string; readonly path: string | undefined };
 
 /** Replaces a volume. If an earlier call was interrupted, this continues with the new volume that was already added. */
-async function replaceVolume(deps: ServiceParts, { volume, path, force }: Replacement, job: JobControl): Promise<void> {
+async function replaceVolume(
+  deps: ServiceDependencies,
+  { volume, path, force }: Replacement,
+  job: JobControl,
+): Promise<void> {
   const { storage, volumeMonitor } = deps;
   const old = findRegistered(storage, volume);
   const target = path ?? old.entry.path;
@@ -338,13 +359,13 @@ async function replaceVolume(deps: ServiceParts, { volume, path, force }: Replac
  * Chooses the state of a replaced volume. A volume that still works is drained, so that it serves its copies until the
  * new volume has them.
  */
-async function stateAfter(deps: ServiceParts, old: RegisteredVolume, job: JobControl): Promise<VolumeState> {
+async function stateAfter(deps: ServiceDependencies, old: RegisteredVolume, job: JobControl): Promise<VolumeState> {
   if (old.entry.state !== 'active') return old.entry.state;
   const { state } = await deps.volumeMonitor.look(old, job.signal);
   return state === 'ok' ? 'draining' : retiredState(deps.storage, old.entry.id);
 }
 
-async function forgetVolume(deps: ServiceParts, registered: RegisteredVolume, job: JobControl): Promise<void> {
+async function forgetVolume(deps: ServiceDependencies, registered: RegisteredVolume, job: JobControl): Promise<void> {
   const { storage } = deps;
   const { id, state } = registered.entry;
   if (state === 'active')

@@ -11,7 +11,7 @@ import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { type ClassLayout, copysetOfPartition, printClass, type Slot, slotsOfPartition } from '../../layout/layout.ts';
 import { slotsNeeded } from '../../replica/core/spare.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 import { combineRepairs, gatherReports, ownReport } from '../status/node-reports.ts';
 import { giveUpGoneDisks } from './gone-disks.ts';
 import { despiteOutages } from './outages.ts';
@@ -22,7 +22,7 @@ const pollMs = 200;
 type MoveFilter = (previous: readonly VolumeId[], slots: readonly Slot[]) => boolean;
 
 /** Waits until no partition moves away from these volumes any more. */
-export function waitUntilEmpty(deps: ServiceParts, ids: readonly VolumeId[], job: JobControl): Promise<void> {
+export function waitUntilEmpty(deps: ServiceDependencies, ids: readonly VolumeId[], job: JobControl): Promise<void> {
   const isAffected = (holders: readonly VolumeId[]) => holders.some((id) => ids.includes(id));
   return waitForMoves(deps, isAffected, job);
 }
@@ -32,24 +32,24 @@ export function waitUntilEmpty(deps: ServiceParts, ids: readonly VolumeId[], job
  * its copyset is gone, as when several disks were exchanged at once. So such disks are given up, if they are offline
  * now. It also waits for the holes of coded classes to be filled, because a hole no longer moves from its lost volume.
  */
-export function waitUntilRestored(deps: ServiceParts, ids: readonly VolumeId[], job: JobControl): Promise<void> {
+export function waitUntilRestored(deps: ServiceDependencies, ids: readonly VolumeId[], job: JobControl): Promise<void> {
   const isAffected: MoveFilter = (previous, slots) =>
     previous.some((id) => ids.includes(id)) || slots.some(({ earlier }) => earlier.includes(undefined));
   return waitForMoves(deps, isAffected, job, new Set(offlineVolumes(deps).map(({ entry }) => entry.id)));
 }
 
-export function waitForAllMoves(deps: ServiceParts, job: JobControl): Promise<void> {
+export function waitForAllMoves(deps: ServiceDependencies, job: JobControl): Promise<void> {
   return waitForMoves(deps, () => true, job);
 }
 
 /** Follows the repair of all nodes until no partition moves any more. */
-export function followRepair(deps: ServiceParts, options?: CallOptions): AsyncIterable<JobProgress> {
+export function followRepair(deps: ServiceDependencies, options?: CallOptions): AsyncIterable<JobProgress> {
   const work = (job: JobControl) => waitForAllMoves(deps, job);
   return deps.jobs.follow(deps.jobs.start({ kind: 'rebalance', unit: 'blocks' }, work), options);
 }
 
 async function waitForMoves(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   isAffected: MoveFilter,
   job: JobControl,
   mayGiveUp: ReadonlySet<VolumeId> = new Set(),
@@ -116,7 +116,7 @@ function classesWithoutSpare(layouts: readonly ClassLayout[], isAffected: MoveFi
     .map((layout) => `The code ${printClass(layout)}`);
 }
 
-function offlineVolumes({ storage: { registry } }: ServiceParts): RegisteredVolume[] {
+function offlineVolumes({ storage: { registry } }: ServiceDependencies): RegisteredVolume[] {
   return registry.holding().filter(({ entry }) => !registry.isAvailable(entry.id));
 }
 
@@ -129,7 +129,7 @@ function locationOf({ entry, node }: RegisteredVolume): string {
  * volumes of other nodes.
  */
 function refuseIfBlocked(
-  { storage, volumeMonitor }: ServiceParts,
+  { storage, volumeMonitor }: ServiceDependencies,
   holders: ReadonlySet<VolumeId>,
   kept: readonly VolumeId[],
 ): void {

@@ -11,7 +11,7 @@ import { maxOpeningMs } from '../../maintenance/adopt.ts';
 import { stateOnReturn } from '../../maintenance/volume-monitor.ts';
 import type { Storage } from '../../startup/storage.ts';
 import { volumeAnswerTimeoutMs } from '../../startup/volumes/volumes.ts';
-import type { ServiceParts } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-parts.ts';
 
 const pollMs = 200;
 
@@ -44,7 +44,7 @@ export async function refuseWithheld(storage: Storage, call: CallOptions): Promi
 
 /** Implements the operation of the same name. It also covers a volume that `volume add` has just refused. */
 export async function takeVolumes(
-  deps: ServiceParts,
+  deps: ServiceDependencies,
   { otherSiteIsGone }: { readonly otherSiteIsGone?: boolean },
   call: CallOptions,
 ): Promise<{ readonly volumes: readonly WithheldVolume[] }> {
@@ -57,7 +57,11 @@ export async function takeVolumes(
   return { volumes: records.map(({ volume, atMs }) => ({ volume, usedAtMs: atMs })) };
 }
 
-async function waitUntilOpen({ storage, directory }: ServiceParts, id: VolumeId, call: CallOptions): Promise<void> {
+async function waitUntilOpen(
+  { storage, directory }: ServiceDependencies,
+  id: VolumeId,
+  call: CallOptions,
+): Promise<void> {
   const path = storage.registry.get(id)?.entry.path;
   const found = path && (await directory.identifyVolume(path, volumeAnswerTimeoutMs(path)).catch(throwIfBug));
   // The store opens a volume by itself only at the URL that the catalog has.

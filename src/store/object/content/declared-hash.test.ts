@@ -2,7 +2,7 @@ import { hash, randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
-import { afterTurn, type Clock, systemClock } from '../../../base/clock.ts';
+import { afterIteration, type Clock, systemClock } from '../../../base/clock.ts';
 import { runForTeam } from '../../../base/teams/current-team.ts';
 import { MiB } from '../../../base/units.ts';
 import { createObjectStore } from '../object-store.ts';
@@ -43,7 +43,7 @@ test.for(['complete', 'copy'] as const)('%s accepts only the right hash', async 
 test('a verification lets the thread notice a disconnect, and then stops', async () => {
   const { copy } = await start();
   const client = new AbortController();
-  afterTurn(() => afterTurn(() => client.abort()));
+  afterIteration(() => afterIteration(() => client.abort()));
   await expect(copy('one', wrong, client.signal)).rejects.toMatchObject({ code: 'request.aborted' });
 });
 

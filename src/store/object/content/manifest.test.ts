@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../base/bytes.ts';
-import { afterTurn } from '../../../base/clock.ts';
+import { afterIteration } from '../../../base/clock.ts';
 import { type BlockName, nameBlock } from '../../../contracts/storage/block-name.ts';
 import type { BlockRef } from '../../catalog/codec.ts';
 import {
@@ -142,7 +142,7 @@ test.for([false, true])('a walk yields a range across pages and nodes (rereadsNo
 test('a walk lets the thread notice a disconnect, and then stops', async () => {
   const read = await manifestOf(refs(1000));
   const client = new AbortController();
-  afterTurn(() => client.abort());
+  afterIteration(() => client.abort());
   await expect(read({ signal: client.signal })).rejects.toMatchObject({ code: 'request.aborted' });
 });
 

@@ -6,7 +6,7 @@ import { assert } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Computation } from '../../../base/async/computation.ts';
 import { copyInto, hex, slicePieces, utf8 } from '../../../base/bytes.ts';
-import { afterTurn } from '../../../base/clock.ts';
+import { afterIteration } from '../../../base/clock.ts';
 import { memoize } from '../../../base/collections/memoize.ts';
 import { loadWasmKernel, type WasmKernel } from '../../../base/hash/wasm.ts';
 import { KiB, MiB } from '../../../base/units.ts';
@@ -93,7 +93,7 @@ export async function runInSlices<T>(computation: Computation<T>, options: CallO
 }
 
 export async function letOthersRun({ signal }: CallOptions): Promise<void> {
-  await new Promise<void>(afterTurn);
+  await new Promise<void>(afterIteration);
   throwIfAborted(signal);
 }
 

@@ -5,7 +5,7 @@
  */
 
 import { InFlight } from '../../../base/async/promises.ts';
-import { afterTurn } from '../../../base/clock.ts';
+import { afterIteration } from '../../../base/clock.ts';
 import { MiB } from '../../../base/units.ts';
 import { type Frame, frameBytesOf } from '../segment/format.ts';
 import type { Ledger } from '../segment/ledger.ts';
@@ -69,7 +69,7 @@ export class PackWriter {
     const minBytes = queue.uploads === 0 ? 1 : queue.worthBytes;
     if (queue.uploads >= queue.maxUploads || queue.waitingBytes < minBytes) return;
     queue.uploads += 1;
-    afterTurn(() => {
+    afterIteration(() => {
       void this.#uploads.track(this.#upload(takeBatch(queue))).then(() => {
         queue.uploads -= 1;
         this.#next(queue);

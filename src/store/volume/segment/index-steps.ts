@@ -4,7 +4,7 @@
  */
 
 import { Steps } from '../../../base/async/steps.ts';
-import { afterTurn, type Clock } from '../../../base/clock.ts';
+import { afterIteration, type Clock } from '../../../base/clock.ts';
 import { perThread } from '../../../base/collections/per-thread.ts';
 import { runForTeam, serverTeam } from '../../../base/teams/current-team.ts';
 
@@ -19,7 +19,7 @@ const stepQueue = perThread(() => ({ last: Promise.resolve() }));
 /** Resolves in an iteration of the event loop in which it resolves for no other caller. A thread has one such loop. */
 export function awaitIndexStep(): Promise<void> {
   const queue = stepQueue();
-  queue.last = queue.last.then(() => new Promise<void>(afterTurn));
+  queue.last = queue.last.then(() => new Promise<void>(afterIteration));
   return queue.last;
 }
 

@@ -8,7 +8,7 @@ import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
 import { checkBucketName, refuseReservedName } from '../../../../contracts/s3/names.ts';
 import { type BucketId, newId } from '../../../../contracts/storage/ids.ts';
 import { type BucketRecord, lastingIdOf, settingsUnder, storedAs } from '../../../../store/catalog/records/bucket.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { createBucket } from '../../roles/names/create-bucket.ts';
 import type { NameDependencies } from '../../roles/names/partner.ts';
 import { readName } from '../../roles/names/read-names.ts';
@@ -43,7 +43,7 @@ export async function bringBack(deps: NameDependencies, request: Request, option
   return state === 'behind' ? [`The bucket is unprotected until site ${site} has caught up.`] : [];
 }
 
-function newRecord({ context }: SiteParts, deleted: BucketRecord, name: string) {
+function newRecord({ context }: SiteDependencies, deleted: BucketRecord, name: string) {
   return {
     ...settingsUnder(name, deleted),
     ...storedAs(deleted),

@@ -33,7 +33,7 @@ import { withRetriedReads } from '../../../../store/kv/retried-reads.ts';
 import { tooManyConflicts } from '../../link/link-run.ts';
 import { largestBeyond } from '../../protocol/core/largest.ts';
 import { notableLoss, recentLosses } from '../../protocol/losses.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 
 const deletesPerCommit = 64;
 /**
@@ -47,11 +47,11 @@ const keptDecoder = versionCodec.only('bytes', 'removedAtMs');
 const visibleDecoder = versionCodec.only('key', 'isDeleteMarker');
 
 export class KeptVersionsMonitor {
-  readonly #deps: SiteParts;
+  readonly #deps: SiteDependencies;
   /** For each bucket that was counted recently, the number of lost objects below which no new count is needed. */
   readonly #harmless = new Map<BucketId, { readonly objects: number; readonly untilMs: number }>();
 
-  constructor(deps: SiteParts) {
+  constructor(deps: SiteDependencies) {
     this.#deps = deps;
   }
 
@@ -182,7 +182,11 @@ export class KeptVersionsMonitor {
   }
 }
 
-async function countObjects(deps: SiteParts, { id, limit }: { id: BucketId; limit: number }, options: CallOptions) {
+async function countObjects(
+  deps: SiteDependencies,
+  { id, limit }: { id: BucketId; limit: number },
+  options: CallOptions,
+) {
   const kv = withRetriedReads(deps.context.kv, deps.context.clock);
   let count = 0;
   let lastKey = '';
@@ -204,7 +208,7 @@ type Selection = {
 };
 
 /** Deletes kept versions. Garbage collection then deletes their blocks. */
-export async function giveUp(deps: SiteParts, selection: Selection, options: CallOptions) {
+export async function giveUp(deps: SiteDependencies, selection: Selection, options: CallOptions) {
   const { bucketId, prefix, upToMs, dryRun, maxRecordBytes = Number.POSITIVE_INFINITY } = selection;
   const kv = withRetriedReads(deps.context.kv, deps.context.clock);
   let freedBytes = 0;
@@ -241,7 +245,7 @@ export async function giveUp(deps: SiteParts, selection: Selection, options: Cal
 type TallyChange = Pick<Commit, 'expect' | 'delete'> & { readonly update: (tally: Tally) => Tally };
 
 /** Does nothing if the bucket has no tally, or if one of the given expectations fails. It also works on a full disk. */
-export async function changeTally(deps: SiteParts, id: BucketId, change: TallyChange, options: CallOptions) {
+export async function changeTally(deps: SiteDependencies, id: BucketId, change: TallyChange, options: CallOptions) {
   const { kv } = deps.context;
   for (let tries = 0; tries < maxAttempts; tries++) {
     const stored = await readRecord(kv, tallyCodec, tallyKey(id), options);
@@ -257,7 +261,7 @@ export async function changeTally(deps: SiteParts, id: BucketId, change: TallyCh
 }
 
 /** Forgets the losses of a bucket, and resolves with true if they were reported as a mass deletion. */
-export async function acceptDeletion(deps: SiteParts, name: string, options: CallOptions): Promise<boolean> {
+export async function acceptDeletion(deps: SiteDependencies, name: string, options: CallOptions): Promise<boolean> {
   const { id } = (await findBucket(deps.context.kv, name, options)).record;
   let wasReported = false;
   const update = (tally: Tally) => {
@@ -269,7 +273,7 @@ export async function acceptDeletion(deps: SiteParts, name: string, options: Cal
 }
 
 /** Gives up the record of a deleted bucket. The monitor then gives up the versions that are left. */
-export function giveUpBucket(deps: SiteParts, id: BucketId, options: CallOptions): Promise<void> {
+export function giveUpBucket(deps: SiteDependencies, id: BucketId, options: CallOptions): Promise<void> {
   const update = (tally: Tally) => ({ ...tally, deleted: undefined });
   return changeTally(deps, id, { update, delete: [keptBucketKey(id)] }, options);
 }

@@ -11,11 +11,11 @@ import {
 import { lastingIdOf } from '../../../../store/catalog/records/bucket.ts';
 import { collectRecords } from '../../../../store/catalog/stored.ts';
 import { notableLoss } from '../../protocol/losses.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { emptiedSinceMs } from './find-target.ts';
 
 /** What is kept of a deleted bucket that is back under its name counts for that bucket. */
-export async function readKept({ context, limits, wallMs }: SiteParts, options: CallOptions): Promise<Kept> {
+export async function readKept({ context, limits, wallMs }: SiteDependencies, options: CallOptions): Promise<Kept> {
   const tallies = await collectRecords(context.kv, tallyCodec, allTallies, options);
   const buckets = tallies.length === 0 ? [] : await context.buckets.all(options);
   const byBucket = new Map(tallies.map((tally) => [tally.bucketId, tally]));

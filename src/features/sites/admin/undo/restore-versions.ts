@@ -46,7 +46,7 @@ import { decodeMessage, type PeerMethod } from '../../peers.ts';
 import { idOf } from '../../protocol/core/merge.ts';
 import { withNewObjects } from '../../protocol/losses.ts';
 import { bucketFields } from '../../protocol/messages.ts';
-import { type GuardParts, guardWrite, seeEarlierWrites } from '../../requests/guard.ts';
+import { type GuardDependencies, guardWrite, seeEarlierWrites } from '../../requests/guard.ts';
 import { WriteTransfer } from '../../requests/standby/write-transfer.ts';
 import { findAgreed } from '../../roles/agree.ts';
 import { changeTally } from './kept-monitor.ts';
@@ -99,10 +99,10 @@ const keepAliveMs = 5_000;
 const versionsAtOnce = 32;
 
 export class Restorer {
-  readonly #deps: GuardParts;
+  readonly #deps: GuardDependencies;
   readonly #memory = new Semaphore('blocks of an undo', 64 * MiB, Number.POSITIVE_INFINITY);
 
-  constructor(deps: GuardParts) {
+  constructor(deps: GuardDependencies) {
     this.#deps = deps;
   }
 

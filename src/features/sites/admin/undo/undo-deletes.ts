@@ -30,7 +30,7 @@ import { versionCodec } from '../../../../store/catalog/records/version.ts';
 import { isReplica, isReplicated, isWriter, sitesOf, sourcesOf } from '../../../../store/catalog/replicated.ts';
 import { withRetriedReads } from '../../../../store/kv/retried-reads.ts';
 import { isSiteFailure } from '../../peers.ts';
-import { type GuardParts, seeEarlierWrites } from '../../requests/guard.ts';
+import { type GuardDependencies, seeEarlierWrites } from '../../requests/guard.ts';
 import { askAbout, withCurrentRoles } from '../../roles/agree.ts';
 import { catchUpWith } from '../../roles/catch-up.ts';
 import { bringBack, isReturnOf, nameInUse } from './bring-back.ts';
@@ -39,7 +39,7 @@ import { acceptDeletion, giveUp, giveUpBucket } from './kept-monitor.ts';
 import { type Decision, planUndo, type Scope } from './plan-undo.ts';
 import { type Batch, type Restorer, type Result, restoreAtHome } from './restore-versions.ts';
 
-export type UndoDependencies = GuardParts & { readonly restorer: Restorer };
+export type UndoDependencies = GuardDependencies & { readonly restorer: Restorer };
 
 const perBatch = { versions: 256, recordBytes: MiB, contentBytes: 256 * MiB };
 /** This many last files are sorted at a time. */

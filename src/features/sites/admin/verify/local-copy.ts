@@ -25,7 +25,7 @@ import { withRetriedReads } from '../../../../store/kv/retried-reads.ts';
 import { decodeNode, walkContent } from '../../../../store/object/content/manifest.ts';
 import type { BlockLocation } from '../../../../store/replica/block-store.ts';
 import { rangeAfter } from '../../link/serve-links.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { sharedBytes } from './differences.ts';
 import type { Bounds, DigestedRange, VersionCopy } from './messages.ts';
 
@@ -37,13 +37,13 @@ const checksAtOnce = 16;
 const blocksPerBatch = 500;
 
 export class LocalCopy {
-  readonly #deps: SiteParts;
+  readonly #deps: SiteDependencies;
   readonly #kv: Kv;
   readonly #bucket: BucketId;
   readonly #call: CallOptions;
   #hasQueue: Promise<boolean> | undefined;
 
-  constructor(deps: SiteParts, bucket: BucketId, { signal }: CallOptions) {
+  constructor(deps: SiteDependencies, bucket: BucketId, { signal }: CallOptions) {
     this.#deps = deps;
     this.#kv = withRetriedReads(deps.context.kv, deps.context.clock);
     this.#bucket = bucket;

@@ -4,7 +4,7 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import type { LastVerification, Verification } from '../../../../contracts/admin/verification.ts';
 import { type ReplicatedBucket, readLink } from '../../../../store/catalog/replicated.ts';
 import { absent, asRead, readRecord, scanRecords, transact, unchanged } from '../../../../store/catalog/stored.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import {
   type VerificationPosition,
   type VerificationRecord,
@@ -21,7 +21,7 @@ type Outcome = Pick<Verification, 'replica' | 'versions' | 'found' | 'repaired' 
 /**
  * Stores the outcome of a verification. A failure keeps the last result, and never lowers the number of differences.
  */
-export function storeResult(deps: SiteParts, bucket: ReplicatedBucket, outcome: Outcome, options: CallOptions) {
+export function storeResult(deps: SiteDependencies, bucket: ReplicatedBucket, outcome: Outcome, options: CallOptions) {
   const { kv } = deps.context;
   const { replica, versions, found, repaired, error } = outcome;
   const key = verificationKey(bucket.id, replica);
@@ -42,7 +42,11 @@ export function storeResult(deps: SiteParts, bucket: ReplicatedBucket, outcome: 
 }
 
 /** Returns where the scheduled verification continues, and a function that stores how far it has come. */
-export async function openPosition({ context: { kv } }: SiteParts, { id, sites }: ReplicatedBucket, call: CallOptions) {
+export async function openPosition(
+  { context: { kv } }: SiteDependencies,
+  { id, sites }: ReplicatedBucket,
+  call: CallOptions,
+) {
   const { self, home, epoch } = sites;
   const read = () => readRecord(kv, verificationCodec, verificationKey(id, self), call);
   const { position, sinceMs } = (await read())?.record ?? {};
@@ -58,7 +62,7 @@ export async function openPosition({ context: { kv } }: SiteParts, { id, sites }
   return { start: isValid ? position : undefined, save };
 }
 
-function firstRecord({ wallMs }: SiteParts, replica: string): VerificationRecord {
+function firstRecord({ wallMs }: SiteDependencies, replica: string): VerificationRecord {
   return { replica, sinceMs: Math.floor(wallMs()), versions: 0, differences: 0, repaired: 0 };
 }
 
@@ -67,7 +71,7 @@ function keptBy({ sites: { home, self, replicas } }: ReplicatedBucket): readonly
   return home === self ? replicas : [self];
 }
 
-export async function readResults(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
+export async function readResults(deps: SiteDependencies, bucket: ReplicatedBucket, options: CallOptions) {
   const { context, wallMs, verifyPeriodMs = 0 } = deps;
   const results: LastVerification[] = [];
   for await (const { record } of scanRecords(context.kv, verificationCodec, verificationsOf(bucket.id), options)) {
@@ -84,7 +88,11 @@ export async function readResults(deps: SiteParts, bucket: ReplicatedBucket, opt
  * Starts the period of each new replica, and forgets former replicas. Resolves with true if this site is a replica that
  * should verify itself now.
  */
-export async function keepSchedule(deps: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<boolean> {
+export async function keepSchedule(
+  deps: SiteDependencies,
+  bucket: ReplicatedBucket,
+  options: CallOptions,
+): Promise<boolean> {
   const { context, wallMs, verifyPeriodMs = 0 } = deps;
   const { kv } = context;
   const records = new Map<string, VerificationRecord>();

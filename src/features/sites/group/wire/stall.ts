@@ -1,6 +1,6 @@
 /** Limits each wait for the other end of a connection. The duration of a whole transfer is never limited. */
 import { raceAbort } from '../../../../base/async/abort.ts';
-import { afterTurn, type Clock } from '../../../../base/clock.ts';
+import { afterIteration, type Clock } from '../../../../base/clock.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 
 export type Patience = { readonly clock: Clock; readonly ms: number; readonly signal: AbortSignal | undefined };
@@ -10,7 +10,7 @@ export async function unlessStalled<T>(step: Promise<T>, { clock, ms, signal }: 
   const { promise, resolve, reject } = Promise.withResolvers<T>();
   const giveUp = () => reject(new CopysetError('timeout', `nothing arrived for ${ms / 1000} s`));
   // After a pause of this process, timers fire first. The sockets are read once more before the wait ends.
-  const cancel = clock.timer(ms, () => afterTurn(giveUp));
+  const cancel = clock.timer(ms, () => afterIteration(giveUp));
   step.then(resolve, reject);
   try {
     return await raceAbort(promise, signal);

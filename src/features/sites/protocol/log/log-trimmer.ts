@@ -4,7 +4,7 @@ import { isReplicated, type LinkReport, readLinkReports } from '../../../../stor
 import { type Stored, unchanged } from '../../../../store/catalog/stored.ts';
 import { largestBeyond } from '../core/largest.ts';
 import { deleteLeftovers, hasLog } from '../housekeeping.ts';
-import type { SiteParts } from '../parts.ts';
+import type { SiteDependencies } from '../parts.ts';
 import { readAllHeads } from './read-log.ts';
 import { neededBytes, type SourceState, trimLog } from './trim-log.ts';
 
@@ -15,11 +15,11 @@ const sweepPauseMsPerBucket = 60;
 type SeenContact = { readonly contactMs: number | undefined; readonly seenAtMs: number };
 
 export class BucketLogTrimmer {
-  readonly #deps: SiteParts;
+  readonly #deps: SiteDependencies;
   #sweptAtMs = Number.NEGATIVE_INFINITY;
   #contacts = new Map<string, SeenContact>();
 
-  constructor(deps: SiteParts) {
+  constructor(deps: SiteDependencies) {
     this.#deps = deps;
   }
 
@@ -79,7 +79,7 @@ export class BucketLogTrimmer {
  * Deletes the reports of sites that were rebuilt. Such a site has a new number, and has none of the changes that its
  * predecessor reported. The group is read after the reports, so that the new site's first report is not deleted.
  */
-async function forgetReplacedSites(deps: SiteParts, reports: readonly Stored<LinkReport>[], call: CallOptions) {
+async function forgetReplacedSites(deps: SiteDependencies, reports: readonly Stored<LinkReport>[], call: CallOptions) {
   const sites = (await deps.readGroup(call))?.sites ?? [];
   for (const report of reports) {
     const { site, siteNumber } = report.record;

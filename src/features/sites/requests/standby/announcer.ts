@@ -10,7 +10,7 @@ import { readRecord } from '../../../../store/catalog/stored.ts';
 import { partCodec, partKey } from '../../../../store/catalog/uploads.ts';
 import type { PartInfo, UploadPath } from '../../../../store/object/store.ts';
 import { type AnnouncedPart, announceParts, dataOf } from '../../protocol/data-messages.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { askAbout, type Partner } from '../../roles/agree.ts';
 import { reachMs } from '../../roles/catch-up.ts';
 
@@ -18,12 +18,12 @@ import { reachMs } from '../../roles/catch-up.ts';
 const maxWaitingParts = 1_024;
 
 export class Announcer {
-  readonly #deps: SiteParts;
+  readonly #deps: SiteDependencies;
   /** Each bucket has at most one running call to a replica. The parts that come meanwhile wait here for the next. */
   readonly #waiting = new Map<string, AnnouncedPart[]>();
   readonly #running = new InFlight();
 
-  constructor(deps: SiteParts) {
+  constructor(deps: SiteDependencies) {
     this.#deps = deps;
   }
 

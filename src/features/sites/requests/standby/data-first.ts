@@ -3,12 +3,12 @@
 import type { Wrapper } from '../../../../base/wrapper.ts';
 import type { WithStandby } from '../../../../store/object/standby-transfer.ts';
 import type { ObjectPath, ObjectStore, PartInfo, UploadPath } from '../../../../store/object/store.ts';
-import type { GuardParts } from '../guard.ts';
+import type { GuardDependencies } from '../guard.ts';
 import type { Announcer } from './announcer.ts';
 import { WriteTransfer } from './write-transfer.ts';
 
 export function sendDataFirst(
-  deps: GuardParts & { readonly announcer: Announcer },
+  deps: GuardDependencies & { readonly announcer: Announcer },
   store: ObjectStore,
 ): Wrapper<ObjectStore> {
   const { sender, announcer, exchange } = deps;

@@ -21,7 +21,7 @@ import { maxSmallBytes } from '../../blocks/carrier.ts';
 import { patiently } from '../../blocks/download.ts';
 import { partNumbers } from '../../blocks/intake.ts';
 import { type Data, storeData } from '../../protocol/data-messages.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { haveRolesChanged } from '../../protocol/problems.ts';
 import { type Partner, withCurrentRoles } from '../../roles/agree.ts';
 import { askLong } from '../../roles/long-calls.ts';
@@ -37,11 +37,11 @@ const sharePerBucket = 3 / 4;
 const sharePerTeam = 7 / 8;
 
 export class DataSender {
-  readonly #deps: SiteParts;
+  readonly #deps: SiteDependencies;
   readonly #calls = new Map<string, TeamSemaphore>();
   #wholeNumber: number | undefined;
 
-  constructor(deps: SiteParts) {
+  constructor(deps: SiteDependencies) {
     this.#deps = deps;
   }
 

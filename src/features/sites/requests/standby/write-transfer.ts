@@ -9,7 +9,7 @@ import { hasNoBlocks } from '../../../../store/catalog/records/version.ts';
 import type { PendingBlock, SizedContent, StandbyTransfer } from '../../../../store/object/standby-transfer.ts';
 import type { ObjectPath } from '../../../../store/object/store.ts';
 import { dataOf } from '../../protocol/data-messages.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import type { DataSender } from './data-sender.ts';
 
 /** The body is read ahead of the standby by at most the bytes that the link carries in this time, on average. */
@@ -21,7 +21,7 @@ type Sending = { readonly bytes: number; readonly stored: Promise<void> };
 
 /** Dispose of the transfer when its write has ended. */
 export class WriteTransfer implements StandbyTransfer, Disposable {
-  readonly #deps: SiteParts;
+  readonly #deps: SiteDependencies;
   readonly #sender: DataSender;
   readonly #path: ObjectPath;
   /** The field is set when the first early part is sent. `abort` cancels the unfinished parts when the write ends. */
@@ -33,7 +33,7 @@ export class WriteTransfer implements StandbyTransfer, Disposable {
   #waitedMs = 0;
   #waitsSinceMs: number | undefined;
 
-  constructor(deps: SiteParts, sender: DataSender, path: ObjectPath) {
+  constructor(deps: SiteDependencies, sender: DataSender, path: ObjectPath) {
     this.#deps = deps;
     this.#sender = sender;
     this.#path = path;

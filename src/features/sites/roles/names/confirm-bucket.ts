@@ -24,7 +24,7 @@ import {
 import { absent, transact, unchanged } from '../../../../store/catalog/stored.ts';
 import { answering, ask, type PeerMethod } from '../../peers.ts';
 import { onlyRoles } from '../../protocol/core/roles.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { haveRolesChanged, rolesChanged } from '../../protocol/problems.ts';
 import { copyOf } from '../accept-offer.ts';
 import { reachMs } from '../catch-up.ts';
@@ -40,7 +40,11 @@ type Announcement = ReturnType<typeof announceBucket.request.decode>;
 type Outcome = ReturnType<typeof announceBucket.answer.decode>['outcome'];
 
 /** Tells the partner of a new bucket. The active site goes on `alone` if the partner keeps failing. */
-export function announce(deps: SiteParts, { site, ...request }: Announcement & { site: string }, options: CallOptions) {
+export function announce(
+  deps: SiteDependencies,
+  { site, ...request }: Announcement & { site: string },
+  options: CallOptions,
+) {
   const tell = async (call: CallOptions) => {
     // The partner may still have an earlier bucket of that name.
     const notes = await readNotes(deps, site, call);
@@ -57,7 +61,7 @@ export function announce(deps: SiteParts, { site, ...request }: Announcement & {
  * request that has created it and the role keeper may both call this.
  */
 export async function confirmBucket(
-  deps: SiteParts,
+  deps: SiteDependencies,
   found: ReplicatedBucket,
   options: CallOptions,
 ): Promise<BucketRecord | Exclude<Outcome, 'accepted'>> {
@@ -86,7 +90,7 @@ export async function confirmBucket(
   }
 }
 
-async function planAlone(deps: SiteParts, { name, sites }: ReplicatedBucket, options: CallOptions) {
+async function planAlone(deps: SiteDependencies, { name, sites }: ReplicatedBucket, options: CallOptions) {
   const fence = whenAlone(await readPair(deps, options));
   if (fence === undefined) throw rolesChanged(name);
   const standby = sites.standby && ({ ...sites.standby, state: 'behind' } as const);
@@ -95,7 +99,12 @@ async function planAlone(deps: SiteParts, { name, sites }: ReplicatedBucket, opt
 }
 
 /** The standby gets a report, which keeps the log from being trimmed before its link has asked for it. */
-async function planConfirmed(deps: SiteParts, bucket: ReplicatedBucket, applied: LogPosition, options: CallOptions) {
+async function planConfirmed(
+  deps: SiteDependencies,
+  bucket: ReplicatedBucket,
+  applied: LogPosition,
+  options: CallOptions,
+) {
   const { id, sites } = bucket;
   const site = sites.standby?.site ?? '';
   const key = linkReportKey(id, { from: sites.self, to: site });
@@ -107,7 +116,7 @@ async function planConfirmed(deps: SiteParts, bucket: ReplicatedBucket, applied:
 }
 
 /** Resolves with false if the bucket has been confirmed meanwhile. Nothing is kept, because it never existed. */
-async function dropUnconfirmed(deps: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<boolean> {
+async function dropUnconfirmed(deps: SiteDependencies, bucket: BucketRecord, options: CallOptions): Promise<boolean> {
   const { kv } = deps.context;
   const attempt = async () => {
     const stored = await findSame(kv, bucket, options);
@@ -120,7 +129,7 @@ async function dropUnconfirmed(deps: SiteParts, bucket: BucketRecord, options: C
   return isDropped;
 }
 
-export function serveAnnouncements(deps: SiteParts): PeerMethod {
+export function serveAnnouncements(deps: SiteDependencies): PeerMethod {
   return answering(announceBucket, async (request, peer, options) => {
     checkBucketName(request.bucket.name);
     for (;;) {
@@ -132,7 +141,7 @@ export function serveAnnouncements(deps: SiteParts): PeerMethod {
 
 /** Resolves with undefined if the commit has met another change. */
 async function tryAccepting(
-  deps: SiteParts,
+  deps: SiteDependencies,
   from: string,
   request: Announcement,
   options: CallOptions,
@@ -164,7 +173,12 @@ async function tryAccepting(
   }
 }
 
-async function reserve({ context }: SiteParts, { sets }: Pair, { name, id }: BucketRecord, options: CallOptions) {
+async function reserve(
+  { context }: SiteDependencies,
+  { sets }: Pair,
+  { name, id }: BucketRecord,
+  options: CallOptions,
+) {
   const value = reservationCodec.encode({ name, id, announcedAtMs: context.stamps.nowMs() });
   const commit = { expect: [sets.unchanged, absent(bucketKey(name))], put: [{ key: reservationKey(name), value }] };
   return (await context.kv.commit(commit, options)).committed ? 'accepted' : undefined;
@@ -176,7 +190,12 @@ type Birth = {
   readonly placeholder?: BucketRecord | undefined;
 };
 
-async function addCopy(deps: SiteParts, { partner, sets }: Pair, birth: Birth, options: CallOptions): Promise<void> {
+async function addCopy(
+  deps: SiteDependencies,
+  { partner, sets }: Pair,
+  birth: Birth,
+  options: CallOptions,
+): Promise<void> {
   const { kv, random } = deps.context;
   const { bucket, start, placeholder } = birth;
   const { self } = (await sidesWith(deps, partner, options)).group;

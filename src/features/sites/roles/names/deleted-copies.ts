@@ -15,7 +15,7 @@ import { forcedRoles } from '../../protocol/core/change-roles.ts';
 import { compareRoles, isAwaitedStandby, onlyRoles } from '../../protocol/core/roles.ts';
 import { planKeeping } from '../../protocol/keep-removed.ts';
 import type { BucketName, Copy } from '../../protocol/messages.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { findSame, storeSites } from '../store-roles.ts';
 import { type DeletionNote, deletionNoteCodec, deletionNoteKey, reservationCodec, reservationKey } from './records.ts';
 
@@ -26,7 +26,7 @@ const perCommit = { versions: 10, bytes: 256 * KiB };
  * Makes the copy unusable, and resolves with false if the note does not apply to it. A copy that an operator has made
  * independent, or the home in a forced failover, may have writes that the deleting site never saw. It stays.
  */
-export async function condemnCopy(deps: SiteParts, note: DeletionNote, options: CallOptions): Promise<boolean> {
+export async function condemnCopy(deps: SiteDependencies, note: DeletionNote, options: CallOptions): Promise<boolean> {
   const applies = (bucket: BucketRecord | undefined): bucket is ReplicatedBucket =>
     bucket !== undefined &&
     isReplicated(bucket) &&
@@ -47,7 +47,7 @@ export async function condemnCopy(deps: SiteParts, note: DeletionNote, options: 
  * the monotonic time `endMs` has come first.
  */
 export async function removeCondemned(
-  deps: SiteParts,
+  deps: SiteDependencies,
   name: BucketName,
   { endMs, ...call }: CallOptions & { readonly endMs: number },
 ): Promise<boolean> {
@@ -78,7 +78,7 @@ export async function removeCondemned(
  * Resolves with this site's last roles of the bucket if it has deleted that, and the other site's copy can have no
  * later write. That happens if an offer arrives after the deletion, and if the other site was restored.
  */
-export async function findForgottenDeletion({ context }: SiteParts, { id, roles }: Copy, options: CallOptions) {
+export async function findForgottenDeletion({ context }: SiteDependencies, { id, roles }: Copy, options: CallOptions) {
   const last = (await readKeptBucket(context.kv, id, options))?.sites;
   if (last?.isDeleting !== true || roles.isDeleting === true || compareRoles(roles, last) >= 0) return undefined;
   // A restored home that has gone on without this site may have acknowledged writes.
@@ -86,7 +86,12 @@ export async function findForgottenDeletion({ context }: SiteParts, { id, roles 
 }
 
 /** Leaves a note for `site` if that lists a bucket whose deletion it has forgotten. */
-export async function noteIfDeleted(deps: SiteParts, site: string, copy: Copy, options: CallOptions): Promise<void> {
+export async function noteIfDeleted(
+  deps: SiteDependencies,
+  site: string,
+  copy: Copy,
+  options: CallOptions,
+): Promise<void> {
   const { kv } = deps.context;
   const { name, id } = copy;
   const last = await findForgottenDeletion(deps, copy, options);
@@ -104,7 +109,7 @@ export async function noteIfDeleted(deps: SiteParts, site: string, copy: Copy, o
  * gone, and its name in use again.
  */
 export async function removeCopy(
-  deps: SiteParts,
+  deps: SiteDependencies,
   bucket: BucketName,
   { also, ...options }: CallOptions & Pick<Deleting, 'also'>,
 ): Promise<void> {

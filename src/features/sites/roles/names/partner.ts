@@ -4,7 +4,7 @@ import { deadline } from '../../../../base/clock.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../../base/errors.ts';
 import type { Expectation } from '../../../../store/kv/kv.ts';
 import { ask, isSiteFailure, type Question } from '../../peers.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { haveRolesChanged } from '../../protocol/problems.ts';
 import { reachMs } from '../catch-up.ts';
 import { maxSilenceMs } from '../sets/arbiter.ts';
@@ -13,7 +13,7 @@ import { type Leases, maxProofWaitMs, withoutProof } from '../sets/leases.ts';
 import { type Pair, readPair, sidesWith } from '../sets/records.ts';
 import { releaseSet } from '../sets/release.ts';
 
-export type NameDependencies = SiteParts & { readonly leases: Leases };
+export type NameDependencies = SiteDependencies & { readonly leases: Leases };
 
 /** A request waits this long for a failover, and for a bucket that is being created or deleted. */
 export const maxWaitMs = 20_000;
@@ -76,7 +76,7 @@ export async function proveOrAsk<Q, A>(
 }
 
 /** Whether this site has just made sure that it has the partner's access keys. */
-export async function refreshKeys({ accessKeys, context }: SiteParts, site: string, options: CallOptions) {
+export async function refreshKeys({ accessKeys, context }: SiteDependencies, site: string, options: CallOptions) {
   using limit = deadline(context.clock, reachMs, `the answer of site ${site}`, options);
   return accessKeys === undefined || (await accessKeys.refresh(site, limit).catch(throwIfBug)) === true;
 }
@@ -109,7 +109,7 @@ type Telling<T> = {
  * as a write does, and resolves with `alone`; see `whenAlone`. Otherwise a failure rejects with `site.unreachable`.
  */
 export async function tellOrRelease<T>(
-  deps: SiteParts,
+  deps: SiteDependencies,
   { site, tell, mayGoAlone }: Telling<T>,
   options: CallOptions,
 ): Promise<T | 'alone'> {
@@ -136,7 +136,7 @@ export async function tellOrRelease<T>(
 }
 
 /** A site that cannot serve its set leaves it as it is, so that the standby can take over. */
-export async function tryRelease(deps: SiteParts, site: string, options: CallOptions): Promise<boolean> {
+export async function tryRelease(deps: SiteDependencies, site: string, options: CallOptions): Promise<boolean> {
   if ((await whyNotServing(await sidesWith(deps, site, options), options)) !== undefined) return false;
   return (await releaseSet(deps, site, options).catch(throwIfBug)) !== undefined;
 }

@@ -11,7 +11,7 @@ import { listedBucket } from '../../../../store/object/info.ts';
 import type { ListedBucket } from '../../../../store/object/store.ts';
 import { answering, type PeerMethod } from '../../peers.ts';
 import { targetSetOf } from '../../protocol/core/sets.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { acceptOffer } from '../accept-offer.ts';
 import { ignorePassing } from '../agree.ts';
 import type { Pair } from '../sets/records.ts';
@@ -26,7 +26,7 @@ const pollMs = { first: 5, max: 100 };
 const maxDeletionMs = 12_000;
 
 /** Returns a function that pauses for a bucket that is being created or deleted, and rejects if that takes too long. */
-export function settling({ context: { clock } }: SiteParts, { signal }: CallOptions) {
+export function settling({ context: { clock } }: SiteDependencies, { signal }: CallOptions) {
   const endMs = clock.monotonicMs() + maxWaitMs;
   let pauseMs = pollMs.first;
   return async (name: string): Promise<void> => {
@@ -36,7 +36,7 @@ export function settling({ context: { clock } }: SiteParts, { signal }: CallOpti
   };
 }
 
-export async function readName({ context }: SiteParts, name: string, { signal }: CallOptions) {
+export async function readName({ context }: SiteDependencies, name: string, { signal }: CallOptions) {
   return (await readRecord(context.kv, bucketCodec, bucketKey(name), { signal }))?.record;
 }
 
@@ -55,7 +55,7 @@ export function needsNoProof(bucket: BucketRecord, partner: string): boolean {
  * Creates this site's copy of a bucket that the partner has created alone, so that requests can be forwarded. Resolves
  * with whether this site has a copy.
  */
-export async function fetchCopy(deps: SiteParts, bucket: BucketRecord, partner: string, options: CallOptions) {
+export async function fetchCopy(deps: SiteDependencies, bucket: BucketRecord, partner: string, options: CallOptions) {
   const own = await readName(deps, bucket.name, options);
   if (own?.id === bucket.id) return true;
   const self = (await deps.readGroup(options))?.self;
@@ -67,7 +67,7 @@ export async function fetchCopy(deps: SiteParts, bucket: BucketRecord, partner: 
 }
 
 /** Rejects if the partner has a bucket of this name that stays there, so that no client takes it for missing. */
-export async function refuseIfReserved(deps: SiteParts, pair: Pair, name: string, options: CallOptions) {
+export async function refuseIfReserved(deps: SiteDependencies, pair: Pair, name: string, options: CallOptions) {
   const isReserved = async () => (await deps.context.kv.get(reservationKey(name), options)) !== undefined;
   if (!(await isReserved())) return;
   if (whenAlone(pair) === undefined) await syncNames(deps, pair.partner, options).catch(ignorePassing);
@@ -114,7 +114,7 @@ class PageReading {
   /** The buckets of the last read. One is unsettled only if its name was so in every read. */
   #known: Map<string, BucketRecord> | undefined;
 
-  constructor(deps: SiteParts, page: BucketPage, options: CallOptions) {
+  constructor(deps: SiteDependencies, page: BucketPage, options: CallOptions) {
     this.#read = async () => (await deps.context.buckets.all(options)).filter((bucket) => isIn(page, bucket));
     this.#pause = settling(deps, options);
     const endMs = deps.context.clock.monotonicMs() + maxDeletionMs;

@@ -10,7 +10,7 @@ import type { BucketSites } from '../../../../store/catalog/records/bucket-sites
 import { isHome, isReplica, isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';
 import { asRead, collectRecords, commitEach, readRecord, scanRecords } from '../../../../store/catalog/stored.ts';
 import type { Kv } from '../../../../store/kv/kv.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { changeSites } from '../store-roles.ts';
 import {
   allReservations,
@@ -25,7 +25,7 @@ import {
 const maxAnnouncedMs = 60_000;
 
 /** Returns the names that the partner must reserve for this site. */
-export async function listOwnNames({ context }: SiteParts, partner: string, options: CallOptions) {
+export async function listOwnNames({ context }: SiteDependencies, partner: string, options: CallOptions) {
   const isOwn = (bucket: BucketRecord) => {
     if (!isReplicated(bucket) || !sitesOf(bucket.sites).includes(partner)) return bucket.isRootOnly !== true;
     return isHome(bucket) && bucket.sites.isEntering === true;
@@ -36,7 +36,7 @@ export async function listOwnNames({ context }: SiteParts, partner: string, opti
 
 /** Replaces the reservations with the partner's list. */
 export async function storeReservations(
-  deps: SiteParts,
+  deps: SiteDependencies,
   { partner, listed }: { readonly partner: string; readonly listed: readonly Reservation[] },
   options: CallOptions,
 ): Promise<void> {
@@ -70,7 +70,7 @@ export async function hasReservationsOf(kv: Kv, partner: string, options: CallOp
  * Returns the buckets whose names the partner uses for other buckets. Sites can bring such twins into a pair, and a
  * forced failover can make them.
  */
-export async function findTwins({ context }: Pick<SiteParts, 'context'>, options: CallOptions) {
+export async function findTwins({ context }: Pick<SiteDependencies, 'context'>, options: CallOptions) {
   const reserved = await collectRecords(context.kv, reservationCodec, allReservations, options);
   if (reserved.length === 0) return [];
   const ids = new Map(reserved.flatMap(({ name, id, announcedAtMs }) => (announcedAtMs ? [] : [[name, id] as const])));
@@ -79,7 +79,11 @@ export async function findTwins({ context }: Pick<SiteParts, 'context'>, options
 }
 
 /** The standby can get no copy of a twin, which would keep the whole set from getting ready. */
-export async function keepOutsideSet(deps: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
+export async function keepOutsideSet(
+  deps: SiteDependencies,
+  bucket: BucketRecord,
+  options: CallOptions,
+): Promise<void> {
   if (!isHome(bucket)) return;
   const plan = (own: BucketSites) => {
     const isInTheWay =

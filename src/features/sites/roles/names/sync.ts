@@ -8,7 +8,7 @@ import { CopysetError } from '../../../../base/errors.ts';
 import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import { commitEach, scanRecords } from '../../../../store/catalog/stored.ts';
 import { answering, ask, type PeerMethod } from '../../peers.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { reachMs } from '../catch-up.ts';
 import { condemnCopy, removeCondemned } from './deleted-copies.ts';
 import { exchangeNames } from './messages.ts';
@@ -26,7 +26,7 @@ const maxCallMs = 20_000;
  * Exchanges the news with `site`. Resolves with true if neither site has a copy of a bucket that the other has deleted.
  * Otherwise it has made progress, and must be called again.
  */
-export async function syncNames(deps: SiteParts, site: string, options: CallOptions): Promise<boolean> {
+export async function syncNames(deps: SiteDependencies, site: string, options: CallOptions): Promise<boolean> {
   using limit = deadline(deps.context.clock, maxCallMs, `the answer of site ${site}`, options);
   const call = { signal: limit.signal };
   const own = await readNews(deps, site, call);
@@ -39,7 +39,7 @@ export async function syncNames(deps: SiteParts, site: string, options: CallOpti
   return isDone(own, theirs.removed) && isDone(theirs, removed);
 }
 
-export function serveNameExchange(deps: SiteParts): PeerMethod {
+export function serveNameExchange(deps: SiteDependencies): PeerMethod {
   return answering(exchangeNames, async (news, peer, { signal }) => {
     const removed = await hearNews(deps, peer.name, news, { signal });
     return { ...(await readNews(deps, peer.name, { signal })), removed };
@@ -47,14 +47,18 @@ export function serveNameExchange(deps: SiteParts): PeerMethod {
 }
 
 /** Returns the first notes for the site, and one more if there are many. */
-export async function readNotes({ context }: SiteParts, site: string, options: CallOptions): Promise<DeletionNote[]> {
+export async function readNotes(
+  { context }: SiteDependencies,
+  site: string,
+  options: CallOptions,
+): Promise<DeletionNote[]> {
   const notes: DeletionNote[] = [];
   for await (const { record } of scanRecords(context.kv, deletionNoteCodec, allDeletionNotes, options))
     if (record.roles.standby?.site === site && notes.push(record) > notesPerCall) break;
   return notes;
 }
 
-async function readNews(deps: SiteParts, site: string, options: CallOptions): Promise<News> {
+async function readNews(deps: SiteDependencies, site: string, options: CallOptions): Promise<News> {
   const isPartner = (await deps.readGroup(options))?.partner === site;
   const reserved = isPartner ? await listOwnNames(deps, site, options) : undefined;
   const notes = await readNotes(deps, site, options);
@@ -62,7 +66,7 @@ async function readNews(deps: SiteParts, site: string, options: CallOptions): Pr
 }
 
 /** Resolves with the deleted buckets of which this site has no copy any more. */
-async function hearNews(deps: SiteParts, site: string, news: News, options: CallOptions): Promise<BucketId[]> {
+async function hearNews(deps: SiteDependencies, site: string, news: News, options: CallOptions): Promise<BucketId[]> {
   const { kv, clock } = deps.context;
   const { reserved, deleted } = news;
   if (deleted.some(({ roles }) => roles.home !== site || roles.isDeleting !== true))

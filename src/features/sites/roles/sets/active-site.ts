@@ -6,7 +6,7 @@ import type { SetsRecord } from '../../group/failover-sets.ts';
 import { answering, ask, type PeerMethod } from '../../peers.ts';
 import { activeOf } from '../../protocol/core/sets.ts';
 import { question } from '../../protocol/messages.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import type { ActiveMove } from '../../replication.ts';
 import { exchangeSets, isSilent } from './exchange.ts';
 import { overruleSet, seizeSet } from './force.ts';
@@ -20,7 +20,7 @@ const maxSetupMs = 8_000;
 const pollMs = 250;
 
 /** See `Replication.activeSite`. */
-export async function activeSite(deps: SiteParts, options: CallOptions) {
+export async function activeSite(deps: SiteDependencies, options: CallOptions) {
   const pair = await readPair(deps, options);
   if (pair === undefined) return undefined;
   const self = (await sidesWith(deps, pair.partner, options)).group.self.name;
@@ -29,7 +29,7 @@ export async function activeSite(deps: SiteParts, options: CallOptions) {
 }
 
 /** See `Replication.awaitPair`. */
-export async function awaitPair(deps: SiteParts, options: CallOptions): Promise<void> {
+export async function awaitPair(deps: SiteDependencies, options: CallOptions): Promise<void> {
   const { clock } = deps.context;
   deps.onNewRoles();
   for (const endMs = clock.monotonicMs() + maxSetupMs; clock.monotonicMs() < endMs;) {
@@ -42,7 +42,7 @@ export async function awaitPair(deps: SiteParts, options: CallOptions): Promise<
 }
 
 /** See `Replication.becomeActive`. */
-export async function becomeActive(deps: SiteParts, move: ActiveMove, options: CallOptions): Promise<void> {
+export async function becomeActive(deps: SiteDependencies, move: ActiveMove, options: CallOptions): Promise<void> {
   const { clock } = deps.context;
   const endMs = clock.monotonicMs() + maxWaitMs;
   for (let pair = await readPair(deps, options); pair !== undefined; pair = await readPair(deps, options)) {
@@ -64,7 +64,7 @@ export async function becomeActive(deps: SiteParts, move: ActiveMove, options: C
   }
 }
 
-export function serveActiveMoves(deps: SiteParts): PeerMethod {
+export function serveActiveMoves(deps: SiteDependencies): PeerMethod {
   return answering(requestActive, async ({ isTemporary }, { name: site }, options) => {
     const sides = await sidesWith(deps, site, options);
     const { group } = sides;

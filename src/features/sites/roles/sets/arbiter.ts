@@ -18,7 +18,7 @@ import {
 } from '../../../../store/catalog/codec.ts';
 import type { SetsRecord } from '../../group/failover-sets.ts';
 import type { SetName } from '../../protocol/core/sets.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { needsArbiter } from '../../replication.ts';
 import type { Sides } from './records.ts';
 
@@ -52,7 +52,11 @@ const maxCallMs = 2_000;
 /** A value as it was read. `replace` resolves with false if it has changed since. */
 type Value = { readonly value: Uint8Array | undefined; readonly replace: (next: Uint8Array) => Promise<boolean> };
 
-export async function readValue({ arbiter, context }: SiteParts, name: string, options: CallOptions): Promise<Value> {
+export async function readValue(
+  { arbiter, context }: SiteDependencies,
+  name: string,
+  options: CallOptions,
+): Promise<Value> {
   if (arbiter === undefined) throw new CopysetError('precondition_failed', needsArbiter);
   const call = async <T>(work: (call: CallOptions) => Promise<T>) => {
     using limit = deadline(context.clock, maxCallMs, 'a call to the arbiter', options);

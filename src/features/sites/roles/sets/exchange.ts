@@ -9,7 +9,7 @@ import { type SetsRecord, setsCodec, type Term, termFields } from '../../group/f
 import { answering, ask, type PeerMethod } from '../../peers.ts';
 import { activeOf, isLaterTerm } from '../../protocol/core/sets.ts';
 import { question } from '../../protocol/messages.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { reachMs } from '../catch-up.ts';
 import { whyUnfitFor } from '../fitness.ts';
 import { changeSets, isReady, membersOf, ownSet, readSets, type Sides, sidesWith, theirSet } from './records.ts';
@@ -53,7 +53,7 @@ function laterTerm({ group }: Sides, heard: Term, own: Term): Term | undefined {
   return isLaterTerm(group, heard, own) ? { term, active, isTemporary } : undefined;
 }
 
-export function serveSets(deps: SiteParts): PeerMethod {
+export function serveSets(deps: SiteDependencies): PeerMethod {
   return answering(showSets, async (request, peer, options) => {
     const sides = await sidesWith(deps, peer.name, options);
     const { count = 0, after = 0, isForFailover } = request;
@@ -85,7 +85,7 @@ export async function wouldTakeOver(sides: Sides, own: SetsRecord, options: Call
   return members.every(isReady) && (await whyUnfitForSome(deps, members, options)) === undefined;
 }
 
-async function whyUnfitForSome(deps: SiteParts, buckets: readonly ReplicatedBucket[], options: CallOptions) {
+async function whyUnfitForSome(deps: SiteDependencies, buckets: readonly ReplicatedBucket[], options: CallOptions) {
   if (buckets.length === 0 && deps.isCatalogReadOnly?.() === true) return 'the catalog is read-only';
   const placements = new Map(buckets.map((bucket) => [`${classOf(bucket)} ${bucket.writeQuorum}`, bucket]));
   for (const bucket of placements.values()) {

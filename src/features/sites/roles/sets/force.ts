@@ -7,7 +7,7 @@ import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import type { SetsRecord } from '../../group/failover-sets.ts';
 import { releasesLostStandby } from '../../protocol/core/change-roles.ts';
 import { activeOf, countStep, setOf, takeoverStep, targetSetOf } from '../../protocol/core/sets.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { ignorePassing } from '../agree.ts';
 import { raiseEpoch } from '../raise-epoch.ts';
 import { isClaim, mayClaim, readEntry } from './arbiter.ts';
@@ -21,7 +21,7 @@ import { asActive, bucketsAtOnce, finishTakingOver, nextEpoch, takeOverSet } fro
  * while it was cut off, and it may have been restored. If the home releases a lost standby by itself, only the arbiter
  * rules that out.
  */
-export async function mayBeOutdated(deps: SiteParts, { sites }: ReplicatedBucket, options: CallOptions) {
+export async function mayBeOutdated(deps: SiteDependencies, { sites }: ReplicatedBucket, options: CallOptions) {
   const set = targetSetOf(sites);
   if (set === undefined) return false;
   if (sites.isEntering === true) return true;
@@ -34,7 +34,7 @@ export async function mayBeOutdated(deps: SiteParts, { sites }: ReplicatedBucket
 }
 
 /** At the home, resolves with the site that has taken over according to the arbiter, and with its epoch. */
-export async function findSuccessor(deps: SiteParts, { sites }: ReplicatedBucket, options: CallOptions) {
+export async function findSuccessor(deps: SiteDependencies, { sites }: ReplicatedBucket, options: CallOptions) {
   const set = setOf(sites);
   if (set?.home !== sites.self) return undefined;
   const record = (await readEntry(await sidesWith(deps, set.standby, options), set, options).catch(throwIfBug))?.record;
@@ -45,7 +45,7 @@ export async function findSuccessor(deps: SiteParts, { sites }: ReplicatedBucket
  * Rejects with `precondition_failed` if a forced failover of this bucket would leave the rest of its set in a site that
  * is down. Those buckets would be served nowhere, and only the plan for a whole site shows what they lose.
  */
-export async function refusePartOfSet(deps: SiteParts, { name, sites }: ReplicatedBucket, options: CallOptions) {
+export async function refusePartOfSet(deps: SiteDependencies, { name, sites }: ReplicatedBucket, options: CallOptions) {
   const set = setOf(sites);
   if (set?.standby !== sites.self || (await membersOf(deps, set, options)).length < 2) return;
   const sides = await sidesWith(deps, set.home, options);

@@ -14,7 +14,7 @@ import { CopysetError, toCopysetError } from '../../../../base/errors.ts';
 import { runForTeam, serverTeam } from '../../../../base/teams/current-team.ts';
 import type { SetsRecord } from '../../group/failover-sets.ts';
 import { activeOf, haveSameTerm, isAhead } from '../../protocol/core/sets.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { isForeign, leaseMs, readEntry } from './arbiter.ts';
 import { exchangeSets } from './exchange.ts';
 import { ownSet, type Pair, readPair, readSets, type Sides, sidesWith } from './records.ts';
@@ -55,10 +55,10 @@ class Contact {
 }
 
 export class Leases {
-  readonly #deps: SiteParts;
+  readonly #deps: SiteDependencies;
   readonly #contacts = new Map<string, Contact>();
 
-  constructor(deps: SiteParts) {
+  constructor(deps: SiteDependencies) {
     this.#deps = deps;
   }
 

@@ -10,13 +10,13 @@ import type { Expectation, Kv } from '../../../../store/kv/kv.ts';
 import { type SetsRecord, setsCodec, setsKey } from '../../group/failover-sets.ts';
 import type { GroupView } from '../../peers.ts';
 import { activeOf, type SetName, setOf } from '../../protocol/core/sets.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 
 /** A commit that rests on the record must expect `unchanged`. */
 export type Sets = { readonly record: SetsRecord; readonly unchanged: Expectation };
 
 /** This site, and another one with which it shares failover sets. */
-export type Sides = { readonly deps: SiteParts; readonly group: GroupView; readonly site: string };
+export type Sides = { readonly deps: SiteDependencies; readonly group: GroupView; readonly site: string };
 
 export type Pair = { readonly partner: string; readonly isActive: boolean; readonly sets: Sets };
 
@@ -50,14 +50,14 @@ export function changeSets(
 }
 
 /** Rejects with `precondition_failed` if this site is in no group. */
-export async function sidesWith(deps: SiteParts, site: string, options: CallOptions): Promise<Sides> {
+export async function sidesWith(deps: SiteDependencies, site: string, options: CallOptions): Promise<Sides> {
   const group = await deps.readGroup(options);
   if (group === undefined) throw new CopysetError('precondition_failed', 'This site is not connected to others');
   return { deps, group, site };
 }
 
 /** Resolves with undefined unless this site belongs to a protected pair. The result may be outdated; see leases.ts. */
-export async function readPair(deps: SiteParts, options: CallOptions): Promise<Pair | undefined> {
+export async function readPair(deps: SiteDependencies, options: CallOptions): Promise<Pair | undefined> {
   const group = await deps.readGroup(options);
   if (group?.partner === undefined) return undefined;
   const { partner, self } = group;
@@ -77,7 +77,7 @@ const keyOf = (set: SetName | undefined) => set && `${set.home} ${set.standby}`;
 const bySet = memoize((buckets: readonly BucketRecord[]) => Map.groupBy(buckets, ({ sites }) => keyOf(setOf(sites))));
 
 /** Returns the buckets that belong to the set according to this site's roles. */
-export async function membersOf({ context }: SiteParts, set: SetName, options: CallOptions) {
+export async function membersOf({ context }: SiteDependencies, set: SetName, options: CallOptions) {
   return (bySet(await context.buckets.all(options)).get(keyOf(set)) ?? []) as readonly ReplicatedBucket[];
 }
 

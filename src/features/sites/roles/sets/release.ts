@@ -8,7 +8,7 @@ import type { BucketSites } from '../../../../store/catalog/records/bucket-sites
 import { isReplicated, type ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import type { Commit, Expectation } from '../../../../store/kv/kv.ts';
 import { countStep, needsRelease } from '../../protocol/core/sets.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import type { ForcedOptions } from '../../replication.ts';
 import { isClaim, isForeign, leaseMs, readEntry } from './arbiter.ts';
 import { retireBucketRecords } from './migrate-arbiter.ts';
@@ -19,7 +19,7 @@ import { changeSets, ownSet, readSets, sidesWith } from './records.ts';
  * expect to rely on that. Rejects with `precondition_failed` if the arbiter has a claim, with `conflict` if it shows
  * that this site was restored, and with the arbiter's error if that fails. The set gets ready again by itself.
  */
-export async function releaseSet(deps: SiteParts, site: string, options: CallOptions): Promise<Expectation> {
+export async function releaseSet(deps: SiteDependencies, site: string, options: CallOptions): Promise<Expectation> {
   const { kv, clock } = deps.context;
   const sides = await sidesWith(deps, site, options);
   for (;;) {
@@ -68,7 +68,7 @@ type Overruling = ForcedOptions & { readonly isGone?: boolean };
 
 /** Call this before the home stores `next`, and add the result to that commit. It releases the set if need be. */
 export async function releaseStandby(
-  deps: SiteParts,
+  deps: SiteDependencies,
   bucket: ReplicatedBucket,
   next: BucketSites,
   { force, isGone, ...options }: Overruling,
@@ -87,7 +87,12 @@ export async function releaseStandby(
 }
 
 /** Returns a sentence that describes the risk if `releaseStandby` would need `force`, and otherwise an empty list. */
-export async function standbyRisks(deps: SiteParts, bucket: BucketRecord, next: BucketSites, options: CallOptions) {
+export async function standbyRisks(
+  deps: SiteDependencies,
+  bucket: BucketRecord,
+  next: BucketSites,
+  options: CallOptions,
+) {
   const site = bucket.sites?.standby?.site;
   if (site === undefined || !isReplicated(bucket) || !needsRelease(bucket.sites, next)) return [];
   if ((await readSets(deps.context.kv, site, options)).record.state === 'released') return [];

@@ -7,7 +7,7 @@ import { type Issue, issue } from '../../../../contracts/admin/issues.ts';
 import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import type { GroupView } from '../../peers.ts';
 import { setOf, targetSetOf } from '../../protocol/core/sets.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/parts.ts';
 import { heartbeatMs, isClaim, maxSilenceMs, Silence } from './arbiter.ts';
 import { HomeKeeper } from './home-keeper.ts';
 import type { Leases } from './leases.ts';
@@ -21,12 +21,12 @@ type Round = (sides: Sides, options: CallOptions) => Promise<void>;
 const rules = { withOldCatalog: 'run', pauseMs: heartbeatMs, isUrgent: true, stalledAfterMs: hourMs } as const;
 
 export class SetKeepers {
-  readonly #deps: SiteParts;
+  readonly #deps: SiteDependencies;
   readonly #leases: Leases;
   /** The map is keyed by the name of the other site. */
   readonly #running = new Map<string, Running>();
 
-  constructor(deps: SiteParts, leases: Leases) {
+  constructor(deps: SiteDependencies, leases: Leases) {
     this.#deps = deps;
     this.#leases = leases;
   }
