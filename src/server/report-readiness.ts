@@ -1,6 +1,6 @@
 /** Tells /readyz which parts of a running server decide whether it can serve clients. */
 
-import type { Sites } from '../features/sites/admin/parts.ts';
+import type { Sites } from '../features/sites/admin/dependencies.ts';
 import type { Cluster } from '../store/cluster/cluster.ts';
 import type { Storage } from '../store/startup/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';

@@ -10,13 +10,13 @@ import type { JobRunner } from '../base/jobs/runner.ts';
 import type { BackendSettings } from '../clients/balancer/backend.ts';
 import type { AdminService } from '../contracts/admin/contract.ts';
 import type { CatalogCopySettings } from '../features/backup/catalog-copy/start.ts';
-import type { BackupSettings } from '../features/backup/service/parts.ts';
+import type { BackupSettings } from '../features/backup/service/dependencies.ts';
 import type { EventSettings } from '../features/events/start.ts';
 import type { HubSettings } from '../features/hub/settings.ts';
 import type { SiteSettings } from '../features/sites/start.ts';
 import type { PeerSettings, SiteTls } from '../store/managed-etcd/start-node.ts';
 import type { StoreOptions } from '../store/runtime/open-store.ts';
-import type { ProcessState } from './lasting-parts.ts';
+import type { ProcessState } from './process-state.ts';
 
 export type ListenAddress = { readonly host: string; readonly port: number };
 

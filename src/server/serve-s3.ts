@@ -13,7 +13,7 @@ import { fixedBytes, maxDefaultThreads } from '../contracts/storage/memory-needs
 import type { Edges } from '../features/edge/site/edges.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
 import { type HubSettings, hubBucketsOf } from '../features/hub/settings.ts';
-import type { Sites } from '../features/sites/admin/parts.ts';
+import type { Sites } from '../features/sites/admin/dependencies.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
 import type { ObjectContext } from '../store/object/context.ts';
 import type { BlockThreads } from '../store/rpc/blocks/block-threads.ts';

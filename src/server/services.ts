@@ -6,7 +6,7 @@ import type { S3Services } from '../api/s3/services.ts';
 import { checkpointCalls } from '../features/checkpoints/questions.ts';
 import type { MirrorService } from '../features/hub/mirror/contract.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
-import type { Sites } from '../features/sites/admin/parts.ts';
+import type { Sites } from '../features/sites/admin/dependencies.ts';
 import { catalogKeys, type KeyStore } from '../store/access/credentials.ts';
 import type { ObjectContext } from '../store/object/context.ts';
 import { createObjectStore } from '../store/object/object-store.ts';

@@ -21,7 +21,7 @@ import { type SharedListener, startSitesFeature } from '../features/sites/start.
 import { startTargets } from '../features/targets/start.ts';
 import { startMoreCopies } from '../store/admin/buckets/more-copies.ts';
 import { joinServices } from '../store/admin/feature.ts';
-import type { ServiceDependencies } from '../store/admin/service-parts.ts';
+import type { ServiceDependencies } from '../store/admin/service-dependencies.ts';
 import { reportPublicAcls } from '../store/admin/status/public-acls.ts';
 import type { Cluster } from '../store/cluster/cluster.ts';
 import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
@@ -30,11 +30,11 @@ import { RunningStore } from '../store/runtime/running-store.ts';
 import { connectCatalogLog } from './connect-catalog-log.ts';
 import { consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { createBuckets } from './create-buckets.ts';
-import { ProcessState } from './lasting-parts.ts';
 import { availableMemory } from './memory-shares.ts';
 import { startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
 import { writeProblem } from './monitoring/serve-observability.ts';
 import { storeMetrics } from './monitoring/status-metrics.ts';
+import { ProcessState } from './process-state.ts';
 import { reportReadiness } from './report-readiness.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from './running-server.ts';
 import { serveAdmin } from './serve-admin.ts';
@@ -241,11 +241,11 @@ async function openMonitored(stack: AsyncDisposableStack, options: ServerOptions
   });
   stack.defer(() => monitoring.close());
   const { log, audit, metrics, runner, readiness } = monitoring;
-  const { shares, memory, store: processState } = options.processState ?? new ProcessState(options);
+  const { shares, memory, store: lasting } = options.processState ?? new ProcessState(options);
   const blockThreads = new BlockThreads();
   const environment: StoreEnvironment = {
     locked,
-    processState,
+    lasting,
     log,
     metrics,
     runner,

@@ -36,7 +36,7 @@ export async function runServer(
   { terminal, onReady, onFailure, stopping: given }: ServerRun,
 ): Promise<ExitCode> {
   const { startServer } = await import('../../server/start.ts');
-  const { ProcessState } = await import('../../server/lasting-parts.ts');
+  const { ProcessState } = await import('../../server/process-state.ts');
   const stopping = given ?? stopSignal();
   await refuseOtherFileOwner(configured.directory);
   const options = await unlessStopped(withPeers(configured, stopping), stopping);

@@ -10,8 +10,8 @@ import type { Feature, Host } from '../../store/admin/feature.ts';
 import { isAnyVolumeNearlyFull } from '../../store/replica/nearly-full.ts';
 import { Keys } from './repository/seal.ts';
 import { Backups } from './service/backups.ts';
+import type { BackupDependencies, BackupSettings } from './service/dependencies.ts';
 import { shareMachine } from './service/machines.ts';
-import type { BackupDependencies, BackupSettings } from './service/parts.ts';
 import { Repositories } from './service/repositories.ts';
 import { followAccountId } from './service/restore-store.ts';
 

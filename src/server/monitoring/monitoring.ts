@@ -13,7 +13,7 @@ import type { StatusAtEdge } from '../../contracts/admin/edge-service.ts';
 import { jobIssues } from '../../contracts/admin/failing-jobs.ts';
 import { type SystemDiskStatus, systemDiskIssues } from '../../contracts/admin/system-disk.ts';
 import { unreadLogIssues } from '../../contracts/admin/unread-log.ts';
-import type { ServiceDependencies } from '../../store/admin/service-parts.ts';
+import type { ServiceDependencies } from '../../store/admin/service-dependencies.ts';
 import { appendToAuditFile, freeBytesOfAuditFile } from '../../store/startup/directory/audit-file.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { issueMetric } from './issue-metric.ts';

@@ -7,7 +7,7 @@ import { systemClock } from '../../base/clock.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
 import { issue } from '../../contracts/admin/issues.ts';
 import type { Feature, Report } from '../../store/admin/feature.ts';
-import type { ServiceDependencies } from '../../store/admin/service-parts.ts';
+import type { ServiceDependencies } from '../../store/admin/service-dependencies.ts';
 import { statusMetrics } from './status-metrics.ts';
 
 const aboutSite = () => Promise.reject(new Error('only a few nodes may read the state of the site'));

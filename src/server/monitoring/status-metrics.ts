@@ -27,7 +27,7 @@ import { defineLinks, defineRoles, defineVerifications } from '../../features/si
 import { defineUndo } from '../../features/sites/admin/metrics/undo-metrics.ts';
 import { defineTargets } from '../../features/targets/metrics.ts';
 import type { Report, StatusGauge } from '../../store/admin/feature.ts';
-import type { ServiceDependencies } from '../../store/admin/service-parts.ts';
+import type { ServiceDependencies } from '../../store/admin/service-dependencies.ts';
 import { knownIssues, ownPartOf, ownReports } from '../../store/admin/status/own-status.ts';
 import { reportsSite } from '../../store/cluster/assign-work.ts';
 import type { Storage } from '../../store/startup/storage.ts';

@@ -40,7 +40,7 @@ import { encryptionProblems, encryptionService, encryptionStatus, keyReport } fr
 import { rootKeyProblems } from './keys/replace-root-key.ts';
 import { roleService } from './keys/role-service.ts';
 import { nodeService } from './nodes/node-service.ts';
-import type { ServiceDependencies } from './service-parts.ts';
+import type { ServiceDependencies } from './service-dependencies.ts';
 import { checkTier, tierWarnings } from './status/cache-warnings.ts';
 import { withCatalogDamage } from './status/catalog-damage.ts';
 import { locateMembers } from './status/catalog-machines.ts';

@@ -12,7 +12,7 @@ import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { ServerAccount } from '../access/credentials.ts';
 import { createAdminService } from '../admin/admin-service.ts';
 import type { Feature, Host } from '../admin/feature.ts';
-import type { ServiceDependencies } from '../admin/service-parts.ts';
+import type { ServiceDependencies } from '../admin/service-dependencies.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { disksByNode } from '../cluster/lost-nodes.ts';
 import { startLifecycle } from '../maintenance/lifecycle.ts';

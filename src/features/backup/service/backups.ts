@@ -14,8 +14,8 @@ import type { BackupLocation, BackupProgress, BackupService } from '../../../con
 import type { JobKind, JobProgress } from '../../../contracts/admin/contract.ts';
 import { type BackupJob, type StartedJob, startJob, throwWithAdvice } from './backup-job.ts';
 import { checkRepository } from './check-repository.ts';
+import type { BackupDependencies } from './dependencies.ts';
 import { backUp, drill, pruneBackups } from './operations.ts';
-import type { BackupDependencies } from './parts.ts';
 import type { Location } from './repositories.ts';
 import { restore } from './restore.ts';
 import { readUnfinishedRestore } from './restore-store.ts';

@@ -15,7 +15,7 @@ import { drillPositionCodec, noteDamage } from '../verify.ts';
 import type { Source } from '../write-access.ts';
 import { type BackupJob, messageOf, progressOf, reportDamage } from './backup-job.ts';
 import { checkRepository } from './check-repository.ts';
-import { type BackupDependencies, retentionOf } from './parts.ts';
+import { type BackupDependencies, retentionOf } from './dependencies.ts';
 import type { Location } from './repositories.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
 import type { BackupRun, RunKind } from './run-records.ts';

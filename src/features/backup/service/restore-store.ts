@@ -25,7 +25,7 @@ import { readRecords } from '../records.ts';
 import type { Repository } from '../repository.ts';
 import { type Snapshot, shortId } from '../snapshot.ts';
 import type { BackupJob } from './backup-job.ts';
-import type { BackupDependencies } from './parts.ts';
+import type { BackupDependencies } from './dependencies.ts';
 import { type StoreRestore, storeRestoreCodec, storeRestoreKey } from './run-records.ts';
 
 type Source = { readonly repository: Repository; readonly snapshot: Snapshot };

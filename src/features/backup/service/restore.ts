@@ -13,7 +13,7 @@ import { type RestoreReport, restoreObjects } from '../restore-objects.ts';
 import { presentSnapshots, viewOfStore } from '../series.ts';
 import { describeSnapshot, type Snapshot, shortId } from '../snapshot.ts';
 import { type BackupJob, progressOf, reportDamage } from './backup-job.ts';
-import type { BackupDependencies } from './parts.ts';
+import type { BackupDependencies } from './dependencies.ts';
 import type { Location } from './repositories.ts';
 import { beginRestore, checkDestination, finishRestore, readUnfinishedRestore } from './restore-store.ts';
 import { readRun } from './runs.ts';

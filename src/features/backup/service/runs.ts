@@ -18,7 +18,7 @@ import { continuationOf, removalOf } from '../restore-bucket.ts';
 import { spanOf } from '../retention.ts';
 import { isActive } from '../series.ts';
 import { printTime, shortId } from '../snapshot.ts';
-import { type BackupDependencies, retentionOf } from './parts.ts';
+import { type BackupDependencies, retentionOf } from './dependencies.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
 import { type BackupRun, backupRunCodec, backupRunKey, type RunKind } from './run-records.ts';
 import { backupDueMs, drillDueMs, isOverdue, withoutFutureDates } from './schedule.ts';

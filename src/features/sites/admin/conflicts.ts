@@ -17,7 +17,7 @@ import { realIdOf } from '../../../store/catalog/stamps.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { withRetriedReads } from '../../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
-import type { AdminDependencies } from './parts.ts';
+import type { AdminDependencies } from './dependencies.ts';
 
 export function conflictService({ storage, sites }: AdminDependencies): ConflictService {
   return {

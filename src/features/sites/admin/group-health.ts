@@ -19,11 +19,11 @@ import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { versionsIn } from '../../../store/catalog/records/version.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { type ConflictCounter, conflictWarnings } from './conflicts.ts';
+import type { AdminDependencies } from './dependencies.ts';
 import { keyProblems } from './key-problems.ts';
 import { judgeLinks } from './link-problems.ts';
 import { describeDropped, judgeOutages, noOutages } from './outage-problems.ts';
 import { judgePair } from './pair-problems.ts';
-import type { AdminDependencies } from './parts.ts';
 import { arbiterProblems, describeUnreplicated, judgeRoles } from './role-problems.ts';
 
 /** Every scrape of the metrics counts the versions again, so it counts only this many in each bucket. */

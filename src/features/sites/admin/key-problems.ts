@@ -4,7 +4,7 @@ import { deadline } from '../../../base/clock.ts';
 import type { GroupStatus } from '../../../contracts/admin/group-service.ts';
 import { type Issue, issue, messagesOf } from '../../../contracts/admin/issues.ts';
 import type { BucketReplicationStatus } from '../../../contracts/admin/replication-status.ts';
-import type { AdminDependencies } from './parts.ts';
+import type { AdminDependencies } from './dependencies.ts';
 
 const maxWaitMs = 2_000;
 

@@ -10,7 +10,7 @@ import { isReplicated } from '../../../store/catalog/replicated.ts';
 import { pairStateOf } from '../protocol/core/change-roles.ts';
 import { needsArbiter } from '../replication.ts';
 import { findTwins } from '../roles/names/reservations.ts';
-import type { AdminDependencies } from './parts.ts';
+import type { AdminDependencies } from './dependencies.ts';
 
 type PairHealth = { readonly issues: readonly Issue[]; readonly optedOut?: string[]; readonly degradation?: string };
 

@@ -10,8 +10,8 @@ import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';
 import type { Replication, RoleChange } from '../replication.ts';
+import type { AdminDependencies } from './dependencies.ts';
 import { withoutContact } from './group-health.ts';
-import type { AdminDependencies } from './parts.ts';
 
 export function replicationService(deps: AdminDependencies): ReplicationService {
   const statusOf = async (replication: Replication, bucket: string, options?: CallOptions) => {

@@ -8,7 +8,7 @@ import {
 } from '../../../contracts/admin/replication-status.ts';
 import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { setOf } from '../protocol/core/sets.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { isReady, membersOf, readSets } from '../roles/sets/records.ts';
 import type { SetKeepers } from '../roles/sets/set-keepers.ts';
 

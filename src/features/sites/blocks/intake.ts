@@ -2,7 +2,7 @@
  * The *intake* brings the large objects of one source into this site. It runs on the coordinator, and gets contents
  * from links, from the writes of a home whose standby this site is, and from announced parts. It moves no bytes itself:
  *
- * 1. It cuts a content into batches, which take turns (turns.ts).
+ * 1. It cuts a content into batches, which take turns (fair-queue.ts).
  * 2. It deals each batch to the nodes (carrier-pool.ts). Each of them stores its blocks, and commits an early part.
  * 3. For the whole content of a version, one node then asks the volumes for every block, and commits one early part
  *    with all of them (carrier.ts). The link replaces that part with the version.
@@ -22,13 +22,13 @@ import { type Announced, allParts, earlyPartsMs, partCodec, removeParts } from '
 import { type PlacedRef, walkContent } from '../../../store/object/content/manifest.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import type { SizedContent } from '../../../store/object/standby-transfer.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import type { Carrier, Delivery, StoredBase, Task, TaskReport, Whole } from './carrier.ts';
 import type { CarrierPool } from './carrier-pool.ts';
 import { minChargedBytes } from './download.ts';
 import { announcedPartsOf, idOfTasks } from './early-parts.ts';
+import { FairQueue } from './fair-queue.ts';
 import type { Block } from './store-block.ts';
-import { FairQueue } from './turns.ts';
 
 export type Order = Delivery & {
   /** The content names the placement class that it has in the source. */

@@ -2,7 +2,7 @@
 import { type CallOptions, LinkedAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import type { DifferenceMode } from './answer.ts';
 import { Carrier, maxSmallBytes, type Task, type Whole } from './carrier.ts';
 import { type CarrierCalls, CarrierPool } from './carrier-pool.ts';

@@ -6,8 +6,8 @@ import type { LogHead } from '../../../store/catalog/records/bucket-log.ts';
 import { type LinkReport, type ReplicatedBucket, readersOf } from '../../../store/catalog/replicated.ts';
 import { largestBeyond, warningRatio } from '../protocol/core/largest.ts';
 import { isAwaitedStandby, ticketOf } from '../protocol/core/roles.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { isInLog, maxSilenceMs, neededBytes, type SourceState, unreadBytes } from '../protocol/log/trim-log.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { isSilent } from '../roles/link-reports.ts';
 
 type Backlog = {

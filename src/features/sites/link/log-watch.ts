@@ -9,9 +9,9 @@ import type { BackgroundJob, JobRules } from '../../../base/jobs/runner.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import type { LogPosition } from '../../../store/catalog/records/bucket-sites.ts';
 import { answering, ask, type PeerMethod } from '../peers.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { LogEnds } from '../protocol/log/log-ends.ts';
 import { watchLogs } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 
 /** A link that becomes idle joins the next call, so its next change can be delayed by this time. */
 const maxWaitMs = 1_000;

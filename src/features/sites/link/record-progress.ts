@@ -12,10 +12,10 @@ import {
   readUnreplacedMs,
 } from '../../../store/catalog/replicated.ts';
 import type { Peer } from '../peers.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import type { Coverage } from '../protocol/log/log-writer.ts';
 import { type BucketLog, judgePosition, readBatchHeader } from '../protocol/log/read-log.ts';
 import type { Progress } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { demoteStandby, isReadyAtHome } from '../roles/complete-standby.ts';
 import { changeReport } from '../roles/link-reports.ts';

@@ -7,9 +7,9 @@ import { findBucket } from '../../../store/catalog/buckets.ts';
 import { type BucketRecord, requestedQuota, sharedSettings } from '../../../store/catalog/records/bucket.ts';
 import { isReplica, isWriter, type LinkRecord, readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { findHolderName } from '../protocol/holding-buckets.ts';
 import { readHead } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { askAbout, withCurrentRoles } from '../roles/agree.ts';
 import { requestRejoin } from './rejoin.ts';
 

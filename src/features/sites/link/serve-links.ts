@@ -38,6 +38,7 @@ import {
 import type { Kv } from '../../../store/kv/kv.ts';
 import { answering, type Peer, type PeerMethod, type Question } from '../peers.ts';
 import { ticketOf } from '../protocol/core/roles.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { readBatches } from '../protocol/log/read-log.ts';
 import {
   type BucketName,
@@ -51,7 +52,6 @@ import {
   readVersions,
   reportProgress,
 } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { findAgreed } from '../roles/agree.ts';
 import type { CatchUp } from '../roles/catch-up.ts';
 import { checkFloor, checkPosition } from '../roles/detect-restore.ts';

@@ -17,7 +17,7 @@ import { newId } from '../../../contracts/storage/ids.ts';
 import { changeBucket, findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isReplica, isReplicated, type ReplicatedBucket, sourcesOf } from '../../../store/catalog/replicated.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import type { ForwardedWrite } from '../replication.ts';
 import { ignorePassing, withCurrentRoles } from '../roles/agree.ts';
 import { type CatchUp, catchUpWith } from '../roles/catch-up.ts';

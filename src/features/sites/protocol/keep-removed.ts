@@ -19,8 +19,8 @@ import {
 import { asRead, readRecord, scanRecords } from '../../../store/catalog/stored.ts';
 import type { Expectation, Put } from '../../../store/kv/kv.ts';
 import { idOf } from './core/merge.ts';
+import type { SiteDependencies } from './dependencies.ts';
 import { hasLosses, withDeletion, withNewObjects } from './losses.ts';
-import type { SiteDependencies } from './parts.ts';
 
 /** The copy whose versions change. A run of a link has these fields. */
 type Receiver = { readonly deps: SiteDependencies; readonly bucket: BucketRecord; readonly call: CallOptions };

@@ -18,7 +18,7 @@ import { acceptsWrites, isReplica, isReplicated, type ReplicatedBucket } from '.
 import { releasesLostStandby } from '../protocol/core/change-roles.ts';
 import { haveSameEpoch } from '../protocol/core/roles.ts';
 import { setOf, targetSetOf } from '../protocol/core/sets.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import type { Partner } from '../roles/agree.ts';
 import { reachMs } from '../roles/catch-up.ts';
 import { askForCopies } from '../roles/copies.ts';

@@ -50,7 +50,7 @@ import type { BlockDependencies } from '../blocks/intakes.ts';
 import { findUnseenWrite, type Keys } from '../link/unseen-keys.ts';
 import { isSiteFailure } from '../peers.ts';
 import { hasKeptHistory } from '../protocol/core/roles.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { withCurrentRoles } from '../roles/agree.ts';
 import type { CatchUp } from '../roles/catch-up.ts';
 import { enableObjectLock } from '../roles/enable-object-lock.ts';

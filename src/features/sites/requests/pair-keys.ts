@@ -9,7 +9,7 @@ import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { KeyStore } from '../../../store/access/credentials.ts';
 import type { AccessKeyRecord } from '../../../store/catalog/access-keys.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { refreshKeys, tryRelease } from '../roles/names/partner.ts';
 import { maxSilenceMs } from '../roles/sets/arbiter.ts';
 import { type Leases, maxProofWaitMs, withoutProof } from '../roles/sets/leases.ts';

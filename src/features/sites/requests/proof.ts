@@ -3,7 +3,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
 import { isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { setOf, targetSetOf } from '../protocol/core/sets.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { type Leases, maxProofWaitMs, withoutProof } from '../roles/sets/leases.ts';
 import { isReady } from '../roles/sets/records.ts';
 

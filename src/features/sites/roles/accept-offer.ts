@@ -16,7 +16,7 @@ import { isReplicated, linkKey, linkReportKey, sitesOf } from '../../../store/ca
 import { asRead, readRecord, transact } from '../../../store/catalog/stored.ts';
 import type { Peer } from '../peers.ts';
 import { onlyRoles, takesBack, ticketOf } from '../protocol/core/roles.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { independentCopy, nameTaken, replicatedElsewhere } from '../protocol/problems.ts';
 import { needsArbiter } from '../replication.ts';
 import { adoptNewerRoles } from './store-roles.ts';

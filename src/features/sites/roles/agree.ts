@@ -9,8 +9,8 @@ import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated, type ReplicatedBucket, sitesOf } from '../../../store/catalog/replicated.ts';
 import { ask, isSiteFailure, type Peer, type PeerCallOptions, type Question } from '../peers.ts';
 import { haveSameRoles } from '../protocol/core/roles.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { type BucketRequest, readCopies } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { haveRolesChanged, homeWasRestored, notShared, rolesChanged } from '../protocol/problems.ts';
 import { adoptNewerRoles, findSame } from './store-roles.ts';
 

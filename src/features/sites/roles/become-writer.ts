@@ -12,8 +12,8 @@ import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts
 import { type ReplicatedBucket, requireHome } from '../../../store/catalog/replicated.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import { ticketOf } from '../protocol/core/roles.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { enlistWriter } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { askAbout, findAgreed } from './agree.ts';
 import { catchUpWith } from './catch-up.ts';
 import { adoptNewerRoles, changeSites } from './store-roles.ts';

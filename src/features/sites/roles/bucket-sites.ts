@@ -14,8 +14,8 @@ import { isReplica, isReplicated, requireHome, sourcesOf } from '../../../store/
 import { ask, type GroupView, isMember, isSiteFailure } from '../peers.ts';
 import { changedRoles, checkRoles, guaranteesLost } from '../protocol/core/change-roles.ts';
 import { hasSameSiteRole, haveSameRoles, ticketOf } from '../protocol/core/roles.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { offerBucket } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import type { ForcedOptions, RoleChange } from '../replication.ts';
 import { requireBelowBucketLimit } from './accept-offer.ts';

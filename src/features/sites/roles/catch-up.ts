@@ -24,8 +24,8 @@ import {
   waitsToWrite,
 } from '../../../store/catalog/replicated.ts';
 import { answering, isSiteFailure, type PeerMethod } from '../peers.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { awaitPosition, readHead } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { askAbout, findAgreed, type Partner } from './agree.ts';
 import { checkPosition } from './detect-restore.ts';
 import { requireFit } from './fitness.ts';

@@ -31,8 +31,8 @@ import {
 } from '../../../store/catalog/uploads.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import { dataOf, storeData } from '../protocol/data-messages.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { lookUpCopies } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { askAbout, findAgreed, ignorePassing, type Partner } from './agree.ts';
 import { confirmAt } from './catch-up.ts';
 import { askLong } from './long-calls.ts';

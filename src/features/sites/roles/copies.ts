@@ -14,8 +14,8 @@ import {
 } from '../../../store/catalog/replicated.ts';
 import { answering, ask, type PeerMethod } from '../peers.ts';
 import { haveSameRoles } from '../protocol/core/roles.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { type Copy, readCopies } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { ignorePassing } from './agree.ts';
 import { reachMs } from './catch-up.ts';
 import { isFit } from './fitness.ts';

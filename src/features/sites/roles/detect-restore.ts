@@ -6,8 +6,8 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import type { LogHead } from '../../../store/catalog/records/bucket-log.ts';
 import type { LogPosition } from '../../../store/catalog/records/bucket-sites.ts';
 import { isWriter, type ReplicatedBucket, readLink } from '../../../store/catalog/replicated.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { judgePosition } from '../protocol/log/read-log.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { noteRestored } from './store-roles.ts';
 

@@ -13,7 +13,7 @@ import { emptyRange } from '../../../store/catalog/stored.ts';
 import { uploadsIn } from '../../../store/catalog/uploads.ts';
 import type { Expectation } from '../../../store/kv/kv.ts';
 import { haveSameEpoch } from '../protocol/core/roles.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 
 /** Call this only for a bucket that takes no writes in this site. */
 export async function dropCopies(

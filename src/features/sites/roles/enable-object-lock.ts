@@ -19,8 +19,8 @@ import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { type ReplicatedBucket, requireHome } from '../../../store/catalog/replicated.ts';
 import { answering, ask, type PeerMethod } from '../peers.ts';
 import { hasSameSiteRole } from '../protocol/core/roles.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { presence } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { type CatchUp, reachMs } from './catch-up.ts';
 

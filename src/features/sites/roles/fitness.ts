@@ -10,7 +10,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { classOf } from '../../../store/catalog/records/bucket.ts';
 import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 
 /** Returns a sentence without its period that says why this site is unfit for the bucket, or undefined if it is fit. */
 export async function whyUnfitFor(deps: SiteDependencies, bucket: ReplicatedBucket, { signal }: CallOptions) {

@@ -16,7 +16,7 @@ import { readConfirmed } from '../../../store/catalog/stored.ts';
 import { type GroupView, isMember } from '../peers.ts';
 import { changedRoles } from '../protocol/core/change-roles.ts';
 import { dropped } from '../protocol/core/roles.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { releaseStandby } from './sets/release.ts';
 import { storeSites } from './store-roles.ts';
 import { surveyGroup } from './survey-group.ts';

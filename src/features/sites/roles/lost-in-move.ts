@@ -13,8 +13,8 @@ import { requireHome } from '../../../store/catalog/replicated.ts';
 import { scanRecords } from '../../../store/catalog/stored.ts';
 import { type UploadRecord, uploadCodec, uploadsIn } from '../../../store/catalog/uploads.ts';
 import { answering, type PeerMethod } from '../peers.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { readLostInMove } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { findAgreed, type Partner } from './agree.ts';
 
 const maxNamedUploads = 10;

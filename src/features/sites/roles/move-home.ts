@@ -24,8 +24,8 @@ import {
 import { readRecord, unchanged } from '../../../store/catalog/stored.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import { movedRoles } from '../protocol/core/change-roles.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { requestHome } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { askAbout, findAgreed, type Partner } from './agree.ts';
 import { becomeWriter } from './become-writer.ts';
 import { catchUpWith, confirmAt } from './catch-up.ts';

@@ -10,7 +10,7 @@ import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { type GroupView, isSiteFailure } from '../peers.ts';
 import { pairStateOf } from '../protocol/core/change-roles.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { trySetRoles } from './bucket-sites.ts';
 import { moveHere } from './move-home.ts';

@@ -8,7 +8,7 @@ import { isWriter, linkCodec, linkKey, type ReplicatedBucket } from '../../../st
 import { asRead, readRecord } from '../../../store/catalog/stored.ts';
 import type { Expectation } from '../../../store/kv/kv.ts';
 import { forcedRoles } from '../protocol/core/change-roles.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { changeSites } from './store-roles.ts';
 
 type Conditions = {

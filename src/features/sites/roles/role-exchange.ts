@@ -19,8 +19,8 @@ import {
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { ask, type GroupView } from '../peers.ts';
 import { haveSameRoles, takesBack } from '../protocol/core/roles.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { type Copy, readHead, reportProgress } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { independentCopy, nameTaken } from '../protocol/problems.ts';
 import { acceptOffer } from './accept-offer.ts';
 import { ignorePassing } from './agree.ts';

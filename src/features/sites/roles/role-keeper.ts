@@ -16,7 +16,7 @@ import {
   waitsToWrite,
 } from '../../../store/catalog/replicated.ts';
 import { releasesLostStandby } from '../protocol/core/change-roles.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { ignorePassing, type Partner } from './agree.ts';
 import { becomeWriter } from './become-writer.ts';
 import { confirmAt, explainNeed } from './catch-up.ts';

@@ -12,7 +12,7 @@ import { isHome, isReplicated, type ReplicatedBucket } from '../../../store/cata
 import { isMember } from '../peers.ts';
 import { changedRoles, guaranteesLost } from '../protocol/core/change-roles.ts';
 import { hasSameSiteRole, independent } from '../protocol/core/roles.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import type { ForcedOptions } from '../replication.ts';
 import { withCurrentRoles } from './agree.ts';

@@ -38,8 +38,8 @@ import {
   whenLeftOut,
   whenRestored,
 } from '../protocol/core/roles.ts';
+import type { SiteDependencies } from '../protocol/dependencies.ts';
 import type { BucketName } from '../protocol/messages.ts';
-import type { SiteDependencies } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { dropCopiesFor } from './drop-copies.ts';
 

@@ -26,7 +26,7 @@ import { classWithRule, type PlacementClass, previewClass } from '../../replica/
 import { type CodedClass, requireFit } from '../../replica/core/code-fit.ts';
 import { weakening } from '../../replica/core/may-fail.ts';
 import type { Storage } from '../../startup/storage.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import type { prepareCodedClass } from './coded-classes.ts';
 import { whyOverfilled } from './conversion-space.ts';
 

@@ -14,7 +14,7 @@ import { isReplicated, sitesOf } from '../../catalog/replicated.ts';
 import { changeQuota } from '../../maintenance/pending-quotas.ts';
 import { changeBucket, minQuorum } from '../../object/buckets.ts';
 import type { Storage } from '../../startup/storage.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import {
   changePlacement,
   describeLostQuorum,

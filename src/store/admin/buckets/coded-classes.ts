@@ -3,7 +3,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import type { ClassId } from '../../../contracts/storage/block-address.ts';
 import { classWithCode } from '../../replica/coded-classes.ts';
 import type { CodedClass } from '../../replica/core/code-fit.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { usableBytesOf } from '../status/class-space.ts';
 import { volumeStatuses } from '../volumes/volume-status.ts';
 

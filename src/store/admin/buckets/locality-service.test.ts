@@ -6,7 +6,7 @@ import { findBucket } from '../../catalog/buckets.ts';
 import { versionCodec, versionKey, versionsIn } from '../../catalog/records/version.ts';
 import { collectRecords } from '../../catalog/stored.ts';
 import { Layouts } from '../../replica/layouts.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { localityService } from './locality-service.ts';
 
 test('a page ends after many blocks, also if the objects are small', async () => {

@@ -29,7 +29,7 @@ import { fragmentBytes } from '../../replica/coded/fragments.ts';
 import { wanted } from '../../replica/core/wanted.ts';
 import { namedLevel } from '../../startup/failure-domain.ts';
 import type { Storage } from '../../startup/storage.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 
 /** A page ends early after about this many blocks. An object's size does not tell them, because tensors are cut. */
 const maxPageBlocks = 65_536;

@@ -29,7 +29,7 @@ import {
 import { adoptTeamLimits, changeTeamLimits, findOldestKey } from '../../catalog/team-limits.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { newAccessKey } from '../../startup/directory/root-key.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { changedLimits, changesLimits, refuseLimitsOfChild } from './limit-changes.ts';
 import { replaceRootKey } from './replace-root-key.ts';
 import { findOtherHome, removeEverywhere, requireConfirmed, requireCurrentKeys } from './revoke.ts';

@@ -9,7 +9,7 @@ import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import { readUsedKeys } from '../../catalog/used-keys.ts';
 import type { KeyReport, NodeReport } from '../../cluster/node-calls.ts';
 import { rewrapAll } from '../../object/encryption/rewrap.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 
 const maxFindings = 100;
 

@@ -21,7 +21,7 @@ import { allEdges, edgeCodec } from '../../catalog/records/attachment.ts';
 import { collectRecords } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { newAccessKey } from '../../startup/directory/root-key.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 
 type Dependencies = Pick<
   ServiceDependencies,

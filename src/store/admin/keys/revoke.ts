@@ -4,7 +4,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { nameSites, throwIfUnconfirmed } from '../../../contracts/admin/unconfirmed-sites.ts';
 import { type AccessKeyRecord, findWithDescendants, removeAccessKey } from '../../catalog/access-keys.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 
 type Dependencies = Pick<ServiceDependencies, 'group'>;
 

@@ -22,7 +22,7 @@ import {
   switchKey,
 } from '../../catalog/access-keys.ts';
 import { newAccessKey } from '../../startup/directory/root-key.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { checkName, setKey } from './access-key-service.ts';
 import { changedLimits } from './limit-changes.ts';
 import { removeEverywhere, requireConfirmed, requireCurrentKeys } from './revoke.ts';

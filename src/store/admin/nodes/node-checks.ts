@@ -17,7 +17,7 @@ import { type Holdings, haveLastCopies, inClasses, weakenedClasses } from '../..
 import { readHoldings } from '../../replica/holdings.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
 import type { Storage } from '../../startup/storage.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { locateMembers } from '../status/catalog-machines.ts';
 import { whyCatalogStops } from '../status/catalog-survival.ts';
 import { gatherReports, silentNodes, withOwnReport } from '../status/node-reports.ts';

@@ -22,7 +22,7 @@ import { changeManyVolumes } from '../../replica/change-volumes.ts';
 import { atCommit } from '../../replica/holdings.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
 import { sharesDiskWith } from '../../startup/volumes/volumes.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { listBackends } from '../status/site-status.ts';
 import { giveUpOwnDisks } from '../volumes/gone-disks.ts';
 import { refuseOnlyCopies } from '../volumes/only-copies.ts';

@@ -5,7 +5,7 @@ import type { NodeService, StopCheck } from '../../../contracts/admin/node-servi
 import type { Survival } from '../../../contracts/admin/site-status.ts';
 import { setMaintenance, tryMaintenance } from '../../catalog/nodes.ts';
 import { readHoldings } from '../../replica/holdings.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { whyCatalogStops, withCatalog } from '../status/catalog-survival.ts';
 import { gatherReports } from '../status/node-reports.ts';
 import { nodePlaces } from '../status/site-status.ts';

@@ -6,7 +6,7 @@ import { withIssues } from '../../../contracts/admin/causes.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import { issue } from '../../../contracts/admin/issues.ts';
 import { describeDamage } from '../../startup/catalog/verify-catalog.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { atBestDegraded } from './safety.ts';
 
 const command = 'copyset catalog verify';

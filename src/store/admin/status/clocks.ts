@@ -7,7 +7,7 @@ import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import type { DateService, UnconfirmedDate } from '../../../contracts/admin/date-service.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import type { NodeStatus } from '../../../contracts/admin/site-status.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 
 export function dateService({ date, cluster }: ServiceDependencies): DateService {
   return {

@@ -6,7 +6,7 @@ import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import { issue } from '../../../contracts/admin/issues.ts';
 import type { NodeStatus } from '../../../contracts/admin/site-status.ts';
 import { findSiteRecord, type SiteNode } from '../../catalog/records/site.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { nodeWithoutLease } from './site-status.ts';
 
 export async function withJoinedNodes(

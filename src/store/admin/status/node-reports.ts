@@ -11,7 +11,7 @@ import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { NodeReport } from '../../cluster/node-calls.ts';
 import { maxReportedBlocks } from '../../replica/readability.ts';
 import { fullPostgres } from '../../startup/catalog/shared-catalog.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 
 export function ownReport(deps: ServiceDependencies): NodeReport {
   const { jobs, positions, garbageObstacle, observations, storage, cluster, directory } = deps;

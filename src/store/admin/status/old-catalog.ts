@@ -10,7 +10,7 @@ import type { OldCatalogService } from '../../../contracts/admin/old-catalog.ts'
 import { raiseTokens } from '../../catalog/app-locks.ts';
 import { readNewestMark } from '../../catalog/history.ts';
 import { enqueueLost } from '../../maintenance/missing-copies.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { refuseWithheld, takeVolumes } from '../volumes/withheld-volumes.ts';
 import { atBestDegraded } from './safety.ts';
 

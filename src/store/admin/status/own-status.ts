@@ -7,7 +7,7 @@ import { issue } from '../../../contracts/admin/issues.ts';
 import type { Report } from '../feature.ts';
 import { encryptionProblems, encryptionStatus } from '../keys/encryption.ts';
 import { unknownKeyProblems } from '../keys/replace-root-key.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { volumeStatuses } from '../volumes/volume-status.ts';
 import { tierWarnings } from './cache-warnings.ts';
 import { dateWarning } from './clocks.ts';

@@ -3,7 +3,7 @@ import { notSet } from '../../../base/config/site-settings.ts';
 import { isLoopback } from '../../../base/net/loopback.ts';
 import { hostOf } from '../../../base/net/own-address.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 
 /**
  * `endpoint` is the URL of this node's S3 API, and `addresses` are the node ports of all nodes. The value `off` is the

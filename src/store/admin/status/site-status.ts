@@ -16,7 +16,7 @@ import { disksByNode } from '../../cluster/lost-nodes.ts';
 import type { NodeReport } from '../../cluster/node-calls.ts';
 import { namedLevel } from '../../startup/failure-domain.ts';
 import type { Storage } from '../../startup/storage.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 
 /** `reports` has the other nodes that have just answered. Only a site with its own etcd has `admitted` nodes. */
 export function nodeStatuses(

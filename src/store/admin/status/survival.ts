@@ -18,7 +18,7 @@ import {
 import { type ServingNode, type SurvivalQuestion, survivalOf, type UsedClass } from '../../replica/survival.ts';
 import { namedLevel } from '../../startup/failure-domain.ts';
 import type { Storage } from '../../startup/storage.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { silentNodes } from './node-reports.ts';
 import { nodeStatuses } from './site-status.ts';
 

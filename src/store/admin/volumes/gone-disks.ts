@@ -5,7 +5,7 @@ import { throwIfBug } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 
 const timeoutMs = 10_000;
 

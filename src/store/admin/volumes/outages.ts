@@ -3,7 +3,7 @@ import { retry } from '../../../base/async/retry.ts';
 import { type CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { JobControl } from '../../../base/jobs/jobs.ts';
 import { systemRandom } from '../../../base/random.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 
 /** The pauses add up to about two minutes, which is longer than a failover of the database. */
 const policy = { maxAttempts: 120, firstPauseMs: 200, maxPauseMs: 2_000 };

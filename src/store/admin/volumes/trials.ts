@@ -10,7 +10,7 @@ import { printClass } from '../../layout/layout.ts';
 import { SharedDisks } from '../../maintenance/shared-disks.ts';
 import { takesFragments } from '../../replica/core/code-fit.ts';
 import { slotsNeeded } from '../../replica/core/spare.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { usedClasses } from '../status/survival.ts';
 
 /** Returns the entries whose domains change once this volume has left. */

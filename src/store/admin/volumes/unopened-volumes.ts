@@ -12,7 +12,7 @@ import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import type { WithheldVolume } from '../../../contracts/admin/old-catalog.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { NodeReport, UnlistedVolume } from '../../cluster/node-calls.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { withheldProblem, withheldVolumes } from './withheld-volumes.ts';
 
 type UnopenedVolumes = {

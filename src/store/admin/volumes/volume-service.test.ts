@@ -13,7 +13,7 @@ import type { RegisteredVolume } from '../../replica/volume-registry.ts';
 import { cannotWrite } from '../../volume/failures.ts';
 import type { MemoryVolume } from '../../volume/memory/memory-volume.ts';
 import type { BlockStat } from '../../volume/volume.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { volumeService } from './volume-service.ts';
 
 function serviceOf(memory: MemoryStorage) {

@@ -40,7 +40,7 @@ import { whyCodesDoNotFit } from '../../replica/core/code-fit.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
 import type { Storage } from '../../startup/storage.ts';
 import { sharesDiskWith } from '../../startup/volumes/volumes.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { refuseWeakening } from '../status/survival.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
 import { despiteOutages } from './outages.ts';

@@ -11,7 +11,7 @@ import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { type ClassLayout, copysetOfPartition, printClass, type Slot, slotsOfPartition } from '../../layout/layout.ts';
 import { slotsNeeded } from '../../replica/core/spare.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 import { combineRepairs, gatherReports, ownReport } from '../status/node-reports.ts';
 import { giveUpGoneDisks } from './gone-disks.ts';
 import { despiteOutages } from './outages.ts';

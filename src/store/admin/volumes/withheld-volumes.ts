@@ -11,7 +11,7 @@ import { maxOpeningMs } from '../../maintenance/adopt.ts';
 import { stateOnReturn } from '../../maintenance/volume-monitor.ts';
 import type { Storage } from '../../startup/storage.ts';
 import { volumeAnswerTimeoutMs } from '../../startup/volumes/volumes.ts';
-import type { ServiceDependencies } from '../service-parts.ts';
+import type { ServiceDependencies } from '../service-dependencies.ts';
 
 const pollMs = 200;
 

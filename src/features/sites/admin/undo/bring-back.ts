@@ -8,7 +8,7 @@ import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
 import { checkBucketName, refuseReservedName } from '../../../../contracts/s3/names.ts';
 import { type BucketId, newId } from '../../../../contracts/storage/ids.ts';
 import { type BucketRecord, lastingIdOf, settingsUnder, storedAs } from '../../../../store/catalog/records/bucket.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { createBucket } from '../../roles/names/create-bucket.ts';
 import type { NameDependencies } from '../../roles/names/partner.ts';
 import { readName } from '../../roles/names/read-names.ts';

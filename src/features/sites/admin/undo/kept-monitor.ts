@@ -32,8 +32,8 @@ import type { Commit } from '../../../../store/kv/kv.ts';
 import { withRetriedReads } from '../../../../store/kv/retried-reads.ts';
 import { tooManyConflicts } from '../../link/link-run.ts';
 import { largestBeyond } from '../../protocol/core/largest.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { notableLoss, recentLosses } from '../../protocol/losses.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
 
 const deletesPerCommit = 64;
 /**

@@ -10,8 +10,8 @@ import {
 } from '../../../../store/catalog/kept.ts';
 import { lastingIdOf } from '../../../../store/catalog/records/bucket.ts';
 import { collectRecords } from '../../../../store/catalog/stored.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { notableLoss } from '../../protocol/losses.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
 import { emptiedSinceMs } from './find-target.ts';
 
 /** What is kept of a deleted bucket that is back under its name counts for that bucket. */

@@ -25,7 +25,7 @@ import { withRetriedReads } from '../../../../store/kv/retried-reads.ts';
 import { decodeNode, walkContent } from '../../../../store/object/content/manifest.ts';
 import type { BlockLocation } from '../../../../store/replica/block-store.ts';
 import { rangeAfter } from '../../link/serve-links.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { sharedBytes } from './differences.ts';
 import type { Bounds, DigestedRange, VersionCopy } from './messages.ts';
 

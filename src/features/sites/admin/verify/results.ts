@@ -4,7 +4,7 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import type { LastVerification, Verification } from '../../../../contracts/admin/verification.ts';
 import { type ReplicatedBucket, readLink } from '../../../../store/catalog/replicated.ts';
 import { absent, asRead, readRecord, scanRecords, transact, unchanged } from '../../../../store/catalog/stored.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import {
   type VerificationPosition,
   type VerificationRecord,

@@ -3,8 +3,8 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { isReplicated, type LinkReport, readLinkReports } from '../../../../store/catalog/replicated.ts';
 import { type Stored, unchanged } from '../../../../store/catalog/stored.ts';
 import { largestBeyond } from '../core/largest.ts';
+import type { SiteDependencies } from '../dependencies.ts';
 import { deleteLeftovers, hasLog } from '../housekeeping.ts';
-import type { SiteDependencies } from '../parts.ts';
 import { readAllHeads } from './read-log.ts';
 import { neededBytes, type SourceState, trimLog } from './trim-log.ts';
 

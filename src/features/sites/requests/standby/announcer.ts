@@ -10,7 +10,7 @@ import { readRecord } from '../../../../store/catalog/stored.ts';
 import { partCodec, partKey } from '../../../../store/catalog/uploads.ts';
 import type { PartInfo, UploadPath } from '../../../../store/object/store.ts';
 import { type AnnouncedPart, announceParts, dataOf } from '../../protocol/data-messages.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { askAbout, type Partner } from '../../roles/agree.ts';
 import { reachMs } from '../../roles/catch-up.ts';
 

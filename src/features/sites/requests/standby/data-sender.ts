@@ -21,7 +21,7 @@ import { maxSmallBytes } from '../../blocks/carrier.ts';
 import { patiently } from '../../blocks/download.ts';
 import { partNumbers } from '../../blocks/intake.ts';
 import { type Data, storeData } from '../../protocol/data-messages.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { haveRolesChanged } from '../../protocol/problems.ts';
 import { type Partner, withCurrentRoles } from '../../roles/agree.ts';
 import { askLong } from '../../roles/long-calls.ts';

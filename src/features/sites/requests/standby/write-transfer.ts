@@ -9,7 +9,7 @@ import { hasNoBlocks } from '../../../../store/catalog/records/version.ts';
 import type { PendingBlock, SizedContent, StandbyTransfer } from '../../../../store/object/standby-transfer.ts';
 import type { ObjectPath } from '../../../../store/object/store.ts';
 import { dataOf } from '../../protocol/data-messages.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import type { DataSender } from './data-sender.ts';
 
 /** The body is read ahead of the standby by at most the bytes that the link carries in this time, on average. */

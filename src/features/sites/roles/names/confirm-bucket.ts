@@ -24,7 +24,7 @@ import {
 import { absent, transact, unchanged } from '../../../../store/catalog/stored.ts';
 import { answering, ask, type PeerMethod } from '../../peers.ts';
 import { onlyRoles } from '../../protocol/core/roles.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { haveRolesChanged, rolesChanged } from '../../protocol/problems.ts';
 import { copyOf } from '../accept-offer.ts';
 import { reachMs } from '../catch-up.ts';

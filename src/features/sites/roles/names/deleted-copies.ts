@@ -13,9 +13,9 @@ import { recordKeyUse } from '../../../../store/catalog/used-keys.ts';
 import { resumeWrites } from '../../../../store/catalog/versions.ts';
 import { forcedRoles } from '../../protocol/core/change-roles.ts';
 import { compareRoles, isAwaitedStandby, onlyRoles } from '../../protocol/core/roles.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { planKeeping } from '../../protocol/keep-removed.ts';
 import type { BucketName, Copy } from '../../protocol/messages.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
 import { findSame, storeSites } from '../store-roles.ts';
 import { type DeletionNote, deletionNoteCodec, deletionNoteKey, reservationCodec, reservationKey } from './records.ts';
 

@@ -4,7 +4,7 @@ import { deadline } from '../../../../base/clock.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../../base/errors.ts';
 import type { Expectation } from '../../../../store/kv/kv.ts';
 import { ask, isSiteFailure, type Question } from '../../peers.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { haveRolesChanged } from '../../protocol/problems.ts';
 import { reachMs } from '../catch-up.ts';
 import { maxSilenceMs } from '../sets/arbiter.ts';

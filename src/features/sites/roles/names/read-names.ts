@@ -11,7 +11,7 @@ import { listedBucket } from '../../../../store/object/info.ts';
 import type { ListedBucket } from '../../../../store/object/store.ts';
 import { answering, type PeerMethod } from '../../peers.ts';
 import { targetSetOf } from '../../protocol/core/sets.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { acceptOffer } from '../accept-offer.ts';
 import { ignorePassing } from '../agree.ts';
 import type { Pair } from '../sets/records.ts';

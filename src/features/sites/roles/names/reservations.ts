@@ -10,7 +10,7 @@ import type { BucketSites } from '../../../../store/catalog/records/bucket-sites
 import { isHome, isReplica, isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';
 import { asRead, collectRecords, commitEach, readRecord, scanRecords } from '../../../../store/catalog/stored.ts';
 import type { Kv } from '../../../../store/kv/kv.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { changeSites } from '../store-roles.ts';
 import {
   allReservations,

@@ -8,7 +8,7 @@ import { CopysetError } from '../../../../base/errors.ts';
 import type { BucketId } from '../../../../contracts/storage/ids.ts';
 import { commitEach, scanRecords } from '../../../../store/catalog/stored.ts';
 import { answering, ask, type PeerMethod } from '../../peers.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { reachMs } from '../catch-up.ts';
 import { condemnCopy, removeCondemned } from './deleted-copies.ts';
 import { exchangeNames } from './messages.ts';

@@ -18,7 +18,7 @@ import {
 } from '../../../../store/catalog/codec.ts';
 import type { SetsRecord } from '../../group/failover-sets.ts';
 import type { SetName } from '../../protocol/core/sets.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { needsArbiter } from '../../replication.ts';
 import type { Sides } from './records.ts';
 

@@ -7,7 +7,7 @@ import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import type { SetsRecord } from '../../group/failover-sets.ts';
 import { releasesLostStandby } from '../../protocol/core/change-roles.ts';
 import { activeOf, countStep, setOf, takeoverStep, targetSetOf } from '../../protocol/core/sets.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { ignorePassing } from '../agree.ts';
 import { raiseEpoch } from '../raise-epoch.ts';
 import { isClaim, mayClaim, readEntry } from './arbiter.ts';

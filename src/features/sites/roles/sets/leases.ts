@@ -14,7 +14,7 @@ import { CopysetError, toCopysetError } from '../../../../base/errors.ts';
 import { runForTeam, serverTeam } from '../../../../base/teams/current-team.ts';
 import type { SetsRecord } from '../../group/failover-sets.ts';
 import { activeOf, haveSameTerm, isAhead } from '../../protocol/core/sets.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { isForeign, leaseMs, readEntry } from './arbiter.ts';
 import { exchangeSets } from './exchange.ts';
 import { ownSet, type Pair, readPair, readSets, type Sides, sidesWith } from './records.ts';

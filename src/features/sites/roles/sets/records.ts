@@ -10,7 +10,7 @@ import type { Expectation, Kv } from '../../../../store/kv/kv.ts';
 import { type SetsRecord, setsCodec, setsKey } from '../../group/failover-sets.ts';
 import type { GroupView } from '../../peers.ts';
 import { activeOf, type SetName, setOf } from '../../protocol/core/sets.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 
 /** A commit that rests on the record must expect `unchanged`. */
 export type Sets = { readonly record: SetsRecord; readonly unchanged: Expectation };

@@ -8,7 +8,7 @@ import type { BucketSites } from '../../../../store/catalog/records/bucket-sites
 import { isReplicated, type ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import type { Commit, Expectation } from '../../../../store/kv/kv.ts';
 import { countStep, needsRelease } from '../../protocol/core/sets.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import type { ForcedOptions } from '../../replication.ts';
 import { isClaim, isForeign, leaseMs, readEntry } from './arbiter.ts';
 import { retireBucketRecords } from './migrate-arbiter.ts';

@@ -7,7 +7,7 @@ import { type Issue, issue } from '../../../../contracts/admin/issues.ts';
 import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import type { GroupView } from '../../peers.ts';
 import { setOf, targetSetOf } from '../../protocol/core/sets.ts';
-import type { SiteDependencies } from '../../protocol/parts.ts';
+import type { SiteDependencies } from '../../protocol/dependencies.ts';
 import { heartbeatMs, isClaim, maxSilenceMs, Silence } from './arbiter.ts';
 import { HomeKeeper } from './home-keeper.ts';
 import type { Leases } from './leases.ts';

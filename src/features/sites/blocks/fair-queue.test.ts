@@ -1,7 +1,7 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
-import { FairQueue } from './turns.ts';
+import { FairQueue } from './fair-queue.ts';
 
 /** Returns turns whose capacity is taken, and the function that frees it. */
 async function fullQueue() {
