@@ -9,7 +9,7 @@ import type { Socket } from 'node:net';
 import { copyOf } from '../bytes.ts';
 import type { Clock } from '../clock.ts';
 import { freeIfWhole } from '../memory/block-memory.ts';
-import { bufferLittle, holdReads } from '../socket-handle.ts';
+import { bufferLittle, holdReads } from '../node-internals/socket-handle.ts';
 import { runForTeam, unidentified } from '../teams/current-team.ts';
 import { type threadTime, threadTimeOf } from '../teams/thread-time.ts';
 import { KiB } from '../units.ts';

@@ -8,7 +8,7 @@ import { totalBytes } from '../../base/bytes.ts';
 import { afterIteration, type Clock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { hold } from '../../base/memory/block-memory.ts';
-import { readInto } from '../../base/socket-handle.ts';
+import { readInto } from '../../base/node-internals/socket-handle.ts';
 import { KiB } from '../../base/units.ts';
 import {
   type BodySink,

@@ -7,7 +7,7 @@ import { constants, hkdfSync } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { connect, createSecureContext, TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { CopysetError } from '../../base/errors.ts';
-import { closeOnError } from '../../base/net/tls-errors.ts';
+import { closeOnError } from '../../base/node-internals/tls-errors.ts';
 import { lowestFormatLevel } from '../../contracts/storage/format-level.ts';
 import { violation } from './frames.ts';
 

@@ -6,8 +6,8 @@
  * with a reset. The next write then fails and closes the socket, which cancels the request.
  */
 import type { Socket } from 'node:net';
+import { descriptorOf } from '../../../base/node-internals/socket-handle.ts';
 import { libc } from '../../../base/os/libc.ts';
-import { descriptorOf } from '../../../base/socket-handle.ts';
 
 /** A request whose response has not begun. */
 export type Unanswered = {

@@ -8,7 +8,7 @@ import { type Clock, systemClock } from '../../../base/clock.ts';
 import { CopysetError, toWire } from '../../../base/errors.ts';
 import { crc32, startBlake3 } from '../../../base/hash/hash.ts';
 import { Handshakes } from '../../../base/net/handshakes.ts';
-import { onTlsError } from '../../../base/net/tls-errors.ts';
+import { onTlsError } from '../../../base/node-internals/tls-errors.ts';
 import { nameOfDigest } from '../../../contracts/storage/block-name.ts';
 import { FramedSocket, type SocketTiming } from '../framed-socket.ts';
 import { type BodySink, encodeFrame, type FrameHead, frameKinds, maxInlineBytes, violation } from '../frames.ts';

@@ -8,8 +8,8 @@ import type { Socket } from 'node:net';
 import type { MessagePort } from 'node:worker_threads';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { CopysetError, toWire } from '../../../base/errors.ts';
+import { descriptorOf } from '../../../base/node-internals/socket-handle.ts';
 import { libc } from '../../../base/os/libc.ts';
-import { descriptorOf } from '../../../base/socket-handle.ts';
 import { blockSockets } from './block-sockets.ts';
 import type { Command, Numbered, Opening, Report } from './messages.ts';
 

@@ -1,8 +1,8 @@
 /** The socket of a connection to the HTTP server, which is plain or encrypted. */
 import { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
+import { readInto, takeHandle } from '../../../../base/node-internals/socket-handle.ts';
 import { libc } from '../../../../base/os/libc.ts';
-import { readInto, takeHandle } from '../../../../base/socket-handle.ts';
 import { tlsVersionOf } from '../../trusted-proxies.ts';
 import { FileSender, type ReplyWriter, TlsWriter, type WriteBuffer, Writer } from './writer.ts';
 

@@ -5,7 +5,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
 import { startTestS3Api } from '../../../../../test/support/s3-api.ts';
-import { takeHandle } from '../../../../base/socket-handle.ts';
+import { takeHandle } from '../../../../base/node-internals/socket-handle.ts';
 import { MiB } from '../../../../base/units.ts';
 
 test('a new socket continues with the handle of an accepted one and reads into the given memory', async () => {

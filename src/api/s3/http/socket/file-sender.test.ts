@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { takeHandle } from '../../../../base/node-internals/socket-handle.ts';
 import { type Libc, libc, linuxErrors } from '../../../../base/os/libc.ts';
 import { seededRandom } from '../../../../base/random.ts';
-import { takeHandle } from '../../../../base/socket-handle.ts';
 import { FileSender, WriteBuffer, Writer } from './writer.ts';
 
 const content = seededRandom(1).bytes(12 * 2 ** 20 + 12_345);

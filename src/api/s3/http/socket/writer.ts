@@ -7,8 +7,8 @@ import type { Awaitable } from '../../../../base/async/promises.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import { isHeaderName, isHeaderValue } from '../../../../base/net/header-syntax.ts';
 import { http } from '../../../../base/net/node-http.ts';
+import type { SocketHandle } from '../../../../base/node-internals/socket-handle.ts';
 import { type FileSpan, type Libc, linuxErrors } from '../../../../base/os/libc.ts';
-import type { SocketHandle } from '../../../../base/socket-handle.ts';
 import { writeAndWait } from '../../../../base/streams/write-and-wait.ts';
 import type { ReplyHead } from '../transport.ts';
 

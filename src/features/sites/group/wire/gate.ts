@@ -7,7 +7,7 @@ import { TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { type Clock, settlesWithin } from '../../../../base/clock.ts';
 import { Handshakes } from '../../../../base/net/handshakes.ts';
 import { type PendingConnection, PendingConnections } from '../../../../base/net/pending-connections.ts';
-import { closeOnError } from '../../../../base/net/tls-errors.ts';
+import { closeOnError } from '../../../../base/node-internals/tls-errors.ts';
 import type { Log } from '../../../../base/observe/log.ts';
 import { fixedBytes, frameKinds } from '../../../../store/rpc/frames.ts';
 import { identityInTicket } from './block-protocol.ts';

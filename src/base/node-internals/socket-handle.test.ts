@@ -4,10 +4,10 @@ import { Readable } from 'node:stream';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { connect, createServer } from 'node:tls';
 import { expect, onTestFinished, test } from 'vitest';
-import { testCertificate } from '../../test/support/test-certificate.ts';
-import { seededRandom } from './random.ts';
+import { testCertificate } from '../../../test/support/test-certificate.ts';
+import { seededRandom } from '../random.ts';
+import { KiB, MiB } from '../units.ts';
 import { readInto } from './socket-handle.ts';
-import { KiB, MiB } from './units.ts';
 
 test.each([true, false])('a TLS socket delivers all bytes, and few after a pause (onread: %s)', async (hasOnread) => {
   const [scratch, sent] = [new Uint8Array(64 * KiB), seededRandom(1).bytes(MiB)];

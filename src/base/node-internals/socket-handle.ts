@@ -1,6 +1,6 @@
 /** Access to the native handle of a socket, for servers that control their reads. */
 import type { Socket } from 'node:net';
-import { assert, present } from './assert.ts';
+import { assert, present } from '../assert.ts';
 
 /** The native handle of a net.Socket. */
 export type SocketHandle = { readonly fd: number };
