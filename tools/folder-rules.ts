@@ -76,6 +76,9 @@ export const ioFolders: readonly string[] = [
  */
 export const clockFiles: readonly string[] = ['base/clock.ts', 'base/random.ts', 'console'];
 
+/** Only this folder may use Node's private interfaces, such as the `_handle` of a socket. */
+export const nodeInternalsFolder = 'base/node-internals';
+
 /** Only these folders may read process.env. */
 export const environmentFolders: readonly string[] = [
   // Tests switch on its poisoning in every process that they start. That is not an option for users.

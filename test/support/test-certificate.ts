@@ -1,4 +1,6 @@
 /** A self-signed certificate for localhost, only for tests. */
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 
 export const testCertificate = {
   key: `-----BEGIN PRIVATE KEY-----
@@ -42,3 +44,11 @@ AgNIADBFAiADPw5tML8rSg8FfbnlYxj0Xv9wAamRbEW+00lq0nOeMgIhAL4LNOX9
 -----END CERTIFICATE-----
 `,
 };
+
+/** Writes the certificate into the folder, and returns the flags with which a server uses it. */
+export async function tlsArguments(folder: string): Promise<string[]> {
+  const [cert, key] = [join(folder, 'cert.pem'), join(folder, 'key.pem')];
+  await writeFile(cert, testCertificate.cert);
+  await writeFile(key, testCertificate.key);
+  return ['--tls-cert', cert, '--tls-key', key];
+}

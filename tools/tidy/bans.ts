@@ -2,7 +2,7 @@
  * Calls and statements that are not allowed, with what to use instead. Most of them would make a seeded simulation
  * unpredictable. Default exports, `any`, enums and others are rejected by Biome and the compiler.
  */
-import { clockFiles, environmentFolders, ioFolders, versionEncoders } from '../folder-rules.ts';
+import { clockFiles, environmentFolders, ioFolders, nodeInternalsFolder, versionEncoders } from '../folder-rules.ts';
 import { isTestCode, isWithin, productPath, type Rule, type Source, type Violation } from './source.ts';
 
 type Ban = {
@@ -42,7 +42,7 @@ const bans: readonly Ban[] = [
 ];
 
 export const bannedUses: Rule = (sources) =>
-  sources.flatMap((source) => [...bannedCalls(source), ...nodeImports(source)]);
+  sources.flatMap((source) => [...bannedCalls(source), ...nodeImports(source), ...privateUses(source)]);
 
 function bannedCalls(source: Source): Violation[] {
   const path = productPath(source.path);
@@ -82,6 +82,39 @@ function nodeImports({ path, imports }: Source): Violation[] {
       line,
       message: `${specifier}: use a contract (Disk, Clock, ...), or add the folder to tools/folder-rules.ts`,
     }));
+}
+
+/** Node's private members begin with an underscore. `_initialize` is no such member; WebAssembly modules export it. */
+const privateName = /^_(?!initialize$)[A-Za-z]+$/;
+const privateModule = /^(node:)?(_|internal\/)/;
+/** These methods of `EventEmitter` and `Reflect` take the name of an event or a member. */
+const methodsWithNames = ['on', 'once', 'addListener', 'prependListener', 'emit', 'get', 'set'];
+const privateCalls = ['process.binding', 'internalBinding()', 'Object.getOwnPropertySymbols', 'Reflect.ownKeys'];
+
+/** A new release of Node may change its private interfaces, so one folder uses and tests them. */
+function privateUses(source: Source): Violation[] {
+  const { path, imports, lineOf, visit } = source;
+  const relativePath = productPath(path);
+  if (relativePath === undefined || isTestCode(path) || isWithin(relativePath, [nodeInternalsFolder])) return [];
+  const found = usesOf(source).filter(({ use }) => privateCalls.includes(use));
+  for (const { specifier, line } of imports) if (privateModule.test(specifier)) found.push({ use: specifier, line });
+  const check = (node: { readonly start: number; readonly name?: unknown; readonly value?: unknown }) => {
+    const name = node.name ?? node.value;
+    if (typeof name === 'string' && privateName.test(name)) found.push({ use: name, line: lineOf(node.start) });
+  };
+  visit({
+    MemberExpression: ({ property }) => check(property),
+    ObjectPattern: ({ properties }) => {
+      for (const property of properties) if (property.type === 'Property') check(property.key);
+    },
+    CallExpression: ({ callee, arguments: given }) => {
+      if (callee.type !== 'MemberExpression' || callee.property.type !== 'Identifier') return;
+      if (!methodsWithNames.includes(callee.property.name)) return;
+      for (const argument of given) if (argument.type === 'Literal') check(argument);
+    },
+  });
+  const advice = `private interfaces of Node are used only in ${nodeInternalsFolder}`;
+  return found.map(({ use, line }) => ({ path, line, message: `${use}: ${advice}` }));
 }
 
 /** Unfinished work belongs in an issue. */

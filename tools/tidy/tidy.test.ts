@@ -192,6 +192,27 @@ describe('bans', () => {
     expect(messages('src/store/catalog/x.ts', "import type { Readable } from 'node:stream';")).toEqual([]);
   });
 
+  test.each([
+    'socket._handle?.fd;',
+    "socket['_parent'];",
+    'const { _readableState: state } = socket;',
+    "socket.on('_tlsError', f);",
+    "Reflect.get(socket, '_handle');",
+    'Object.getOwnPropertySymbols(socket);',
+    "process.binding('tcp_wrap');",
+    "internalBinding('tcp_wrap');",
+    "import { HTTPParser } from 'node:_http_common';",
+  ])('one folder may use the private interface of Node in %s', (text) => {
+    expect(messages('src/base/net/x.ts', text)).toEqual([expect.stringContaining('base/node-internals')]);
+    expect(messages('src/base/node-internals/x.ts', text)).toEqual([]);
+  });
+
+  test('other names with an underscore are allowed', () => {
+    expect(
+      messages('src/base/net/x.ts', "f({ _id: 1 }, name.endsWith('_total'), (_request) => wasm._initialize());"),
+    ).toEqual([]);
+  });
+
   test('unfinished work and module state are rejected', () => {
     expect(messages('src/store/kv/x.ts', `// ${'TO'}${'DO'}: later`)).toEqual([expect.stringContaining('unfinished')]);
     expect(messages('src/store/kv/x.ts', 'let count = 0;')).toEqual([expect.stringContaining('module state')]);

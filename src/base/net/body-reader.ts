@@ -10,6 +10,7 @@ import { connect, type Socket } from 'node:net';
 import type { CallOptions } from '../async/abort.ts';
 import { copyInto } from '../bytes.ts';
 import { give } from '../memory/block-memory.ts';
+import { descriptorOf } from '../node-internals/socket-handle.ts';
 import { libc } from '../os/libc.ts';
 import { isHeaderName, isHeaderValue } from './header-syntax.ts';
 
@@ -133,12 +134,11 @@ class Connection {
 
   /**
    * Sends a TCP acknowledgment at once, which Linux would otherwise delay by 40 ms. Some servers, such as Ceph's S3
-   * gateway, send the body of a small response only after its headers were acknowledged. `_handle` is an undocumented
-   * property of Node.js sockets.
+   * gateway, send the body of a small response only after its headers were acknowledged.
    */
   #acknowledge(): void {
-    const { _handle: handle } = this.#socket as { _handle?: { readonly fd: number } | null };
-    if (handle) libc?.acknowledge(handle.fd);
+    const fd = descriptorOf(this.#socket);
+    if (fd >= 0) libc?.acknowledge(fd);
   }
 
   /** Parses the headers once they are complete. Returns false if this reader cannot handle the response. */

@@ -10,8 +10,8 @@ import type { Server, Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { afterIteration, systemClock } from '../clock.ts';
 import { setReading, socketBelow } from '../node-internals/socket-handle.ts';
-import { KiB } from '../units.ts';
 import { closeOnError } from '../node-internals/tls-errors.ts';
+import { KiB } from '../units.ts';
 
 /** The connections that may wait to be accepted. Node's default is 511, and Linux allows `net.core.somaxconn`. */
 export const listenBacklog = 4096;

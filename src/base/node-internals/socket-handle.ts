@@ -1,22 +1,29 @@
 /** Access to the native handle of a socket, for servers that control their reads. */
-import type { Socket } from 'node:net';
+import { Socket } from 'node:net';
 import { assert, present } from '../assert.ts';
 
 /** The native handle of a net.Socket. */
 export type SocketHandle = { readonly fd: number };
 
+/** Receives the input of a socket, like the option `onread` of node:net. */
+export type Receiver = {
+  readonly buffer: Uint8Array;
+  /** Gets the bytes that were read. If it returns false, reading pauses until the socket is resumed. */
+  readonly onBytes: (bytes: Uint8Array) => boolean;
+};
+
 /**
- * Takes the native handle from a socket that a server has accepted, and destroys that socket. The caller wraps the
- * handle in a new socket, because only a socket created with `onread` reads into memory that we provide. `_handle` and
- * the option `handle` are undocumented, so s3/http/socket/connection.test.ts tests every behavior that we rely on.
+ * Moves the native handle of a socket that a server has accepted to a new socket, and destroys the accepted one. Only a
+ * socket created with `onread` reads into memory that we provide, and a server does not offer that option.
  */
-export function takeHandle(accepted: Socket): SocketHandle {
+export function takeOver(accepted: Socket, { buffer, onBytes }: Receiver): { socket: Socket; handle: SocketHandle } {
   const holder = accepted as unknown as { _handle: SocketHandle | null };
   const handle = holder._handle;
   assert(handle !== null, 'a socket has a handle when it is accepted');
   holder._handle = null;
   accepted.destroy();
-  return handle;
+  const onread = { buffer, callback: (bytes: number) => onBytes(buffer.subarray(0, bytes)) };
+  return { socket: new Socket({ handle, allowHalfOpen: true, onread } as object), handle };
 }
 
 /** The file descriptor of a plain or encrypted socket, or a negative number if it has none. */
@@ -54,7 +61,7 @@ export function bufferLittle(socket: Socket): void {
   if (state !== undefined) state.highWaterMark = 1024;
 }
 
-/** The socket that a server had accepted for this TLS connection. The field is undocumented. */
+/** The socket that a server had accepted for this TLS connection. */
 export function socketBelow(secure: Socket): Socket {
   const { _parent: accepted } = secure as { _parent?: Socket | null };
   return present(accepted ?? undefined, 'the socket below a TLS connection');
@@ -65,7 +72,7 @@ export function socketBelow(secure: Socket): Socket {
  * use its bytes only during the call. If it returns false, the socket reads no more from the kernel until it is
  * resumed, but TLS still delivers the records that it has read already.
  *
- * This sets undocumented fields, which socket-handle.test.ts tests. If they are missing, it uses `data` events.
+ * If the socket lacks the private fields, or already holds input, this function uses `data` events.
  */
 export function readInto(socket: Socket, scratch: Uint8Array, onBytes: (bytes: Uint8Array) => boolean): void {
   const symbols = Object.getOwnPropertySymbols(socket);

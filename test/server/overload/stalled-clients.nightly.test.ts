@@ -17,7 +17,7 @@ import { startDev } from '../../support/dev-process.ts';
 import { bytesOf } from '../../support/load/content.ts';
 import { runCommand } from '../../support/run-command.ts';
 import { type HeaderList, sign } from '../../support/s3-signer.ts';
-import { testCertificate } from '../../support/test-certificate.ts';
+import { testCertificate, tlsArguments } from '../../support/test-certificate.ts';
 
 const budgetMiB = 512;
 /** docs/design/overload.md lists what the budget does not include. */
@@ -62,13 +62,6 @@ async function stall(target: S3Target, sent: readonly (string | Uint8Array)[] | 
   socket.on('error', () => undefined).pause();
   for (const bytes of sent ?? []) socket.write(bytes);
   return socket;
-}
-
-async function tlsArguments(folder: string): Promise<string[]> {
-  const [cert, key] = [join(folder, 'cert.pem'), join(folder, 'key.pem')];
-  await writeFile(cert, testCertificate.cert);
-  await writeFile(key, testCertificate.key);
-  return ['--tls-cert', cert, '--tls-key', key];
 }
 
 /** Returns the root's target, and a list for the sockets that must be closed after the test. */

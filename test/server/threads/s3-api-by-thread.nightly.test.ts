@@ -3,7 +3,7 @@ import { globSync } from 'node:fs';
 
 process.env.COPYSET_TEST_DATA_THREADS = 'on';
 const root = new URL('../../../src/api/s3/', import.meta.url);
-const patterns = ['operations/**/*.test.ts', 'http/*/http-server.test.ts', 'http/socket/fairness.ci.test.ts'];
+const patterns = ['operations/**/*.test.ts', 'http/socket/fairness.ci.test.ts'];
 for (const path of globSync(patterns, { cwd: root })) {
   await import(new URL(path, root).href);
 }

@@ -1,8 +1,10 @@
 /** One connection of the HTTP server. */
+
 import type { Socket } from 'node:net';
 import { copyOf } from '../../../../base/bytes.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import { ReadBudget } from '../../../../base/net/read-budget.ts';
+import type { Receiver } from '../../../../base/node-internals/socket-handle.ts';
 import type { RequestId } from '../../../../contracts/storage/ids.ts';
 import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from '../client-errors.ts';
 import { closeInOrder } from '../close-in-order.ts';
@@ -10,7 +12,7 @@ import { Exchange } from '../exchange.ts';
 import type { HttpConnection } from '../http-server.ts';
 import type { ExchangeContext } from '../running-request.ts';
 import { tooSlow } from '../transport.ts';
-import type { ClientSocket, Receiver } from './client-socket.ts';
+import type { ClientSocket } from './client-socket.ts';
 import { type Llhttp, type ParsedHead, RequestParser } from './request-parser.ts';
 import { type ConnectionContext, SocketTransport } from './transport.ts';
 

@@ -1,12 +1,12 @@
 import { once } from 'node:events';
 import { closeSync, ftruncateSync, openSync, writeFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
-import { type AddressInfo, connect, createServer, Socket } from 'node:net';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { takeHandle } from '../../../../base/node-internals/socket-handle.ts';
+import { takeOver } from '../../../../base/node-internals/socket-handle.ts';
 import { type Libc, libc, linuxErrors } from '../../../../base/os/libc.ts';
 import { seededRandom } from '../../../../base/random.ts';
 import { FileSender, WriteBuffer, Writer } from './writer.ts';
@@ -28,8 +28,8 @@ describe.runIf(libc !== undefined)('sendfile', () => {
     await once(server, 'listening');
     client = connect((server.address() as AddressInfo).port, '127.0.0.1');
     const [accepted] = (await once(server, 'connection')) as [Socket];
-    const handle = takeHandle(accepted);
-    socket = new Socket({ handle } as object);
+    const { socket: taken, handle } = takeOver(accepted, { buffer: new Uint8Array(16), onBytes: () => true });
+    socket = taken;
     socket.on('error', () => undefined);
     const writer = new Writer(socket, new WriteBuffer());
     sender = (own = {}) => new FileSender({ libc: { ...(libc as Libc), ...own }, socket, handle, writer });
