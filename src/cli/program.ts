@@ -4,7 +4,6 @@ import { CommanderError, Option, Command as Parser } from 'commander';
 import type { Option as OptionEntry } from '../base/config/option.ts';
 import { byTopic, defaultText, flagOf, hasFlag, type OptionName, options } from '../base/config/options.ts';
 import type { Given } from '../base/config/resolve.ts';
-import { refuseUnexpandedPath } from '../base/config/unexpanded.ts';
 import { variableOf } from '../base/config/variables.ts';
 import { seeChangelog } from '../base/text/spelling.ts';
 import { version } from '../base/version.ts';
@@ -12,6 +11,7 @@ import { type Command, commandsOf, type ExitCode, exitCodes, hasTopics } from '.
 import { headings } from '../clients/terminal/headings.ts';
 import { createOutput, escapingTerminal } from '../clients/terminal/print.ts';
 import type { Terminal } from '../clients/terminal/terminal.ts';
+import { refuseUnexpandedPath } from '../contracts/options/unexpanded.ts';
 import { everydayCommands } from './client/everyday-commands.ts';
 import { optionsOf } from './command-options.ts';
 import { adminConnection } from './common/connect-admin.ts';

@@ -4,18 +4,18 @@
  */
 import type { RequireAllowedPaths } from '../api/admin/authorize.ts';
 import { type CallOptions, raceAbort } from '../base/async/abort.ts';
-import { pathsOf } from '../base/config/initial-volumes.ts';
 import { keyOf, options as table } from '../base/config/options.ts';
-import { isInside, withoutLinks } from '../base/config/real-path.ts';
-import { type ServerValues, serverOptionNames } from '../base/config/server-values.ts';
 import { path as pathValue } from '../base/config/value.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { OperationName } from '../contracts/admin/operations.ts';
+import { pathsOf } from '../contracts/options/initial-volumes.ts';
+import { isInside, withoutLinks } from '../contracts/options/real-path.ts';
 import { isUrl } from '../contracts/storage/volume-location.ts';
 import { allTargets, targetCodec } from '../store/catalog/records/attachment.ts';
 import { collectRecords } from '../store/catalog/stored.ts';
 import type { Storage } from '../store/startup/storage.ts';
 import { localPathsOf } from './local-paths.ts';
+import { type ServerValues, serverOptionNames } from './options/table.ts';
 import type { ServerOptions } from './running-server.ts';
 
 export type PlaceSettings = Pick<ServerOptions, 'allowedDirectories' | 'volumes' | 'backupUrl'>;

@@ -1,7 +1,7 @@
 /** Checks the options that only a site with its own etcd has: `node-peers` and `tls: site`. */
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
-import type { ServerValues } from '../base/config/server-values.ts';
+import type { ServerValues } from './options/table.ts';
 import { managedCatalog, printAddress } from '../base/config/value.ts';
 import { CopysetError } from '../base/errors.ts';
 import { parseSiteKey } from '../contracts/admin/site-key.ts';

@@ -1,10 +1,9 @@
 /** The options and the interface of a server. The server is started by start.ts. */
-
 import type { Writable } from 'node:stream';
 import type { OwnCluster } from '../api/openid/known-issuers.ts';
 import type { SignOnSettings } from '../api/openid/sign-on.ts';
 import type { CertificateFiles } from '../api/s3/http/certificate-files.ts';
-import type { InheritedValues } from '../base/config/site-settings.ts';
+import type { InheritedValues } from './options/site-settings.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { JobRunner } from '../base/jobs/runner.ts';
 import type { BackendSettings } from '../clients/balancer/backend.ts';

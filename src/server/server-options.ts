@@ -1,7 +1,5 @@
 /** Turns the values of a server's options into `ServerOptions`. */
 import { resolve } from 'node:path';
-import type { ServerValues } from '../base/config/server-values.ts';
-import { type InheritedValues, inheritedNames, scopes } from '../base/config/site-settings.ts';
 import { CopysetError } from '../base/errors.ts';
 import { readBackupKey, rootKeyOf } from '../contracts/options/secret-files.ts';
 import { checkBucketName, refuseReservedName } from '../contracts/s3/names.ts';
@@ -9,6 +7,8 @@ import { absoluteLocation } from '../contracts/storage/volume-location.ts';
 import { checkKeySettings } from '../store/runtime/key-sources.ts';
 import { checkAllowedDirectories } from './allowed-directories.ts';
 import { managedOptions } from './managed-options.ts';
+import { type InheritedValues, inheritedNames, scopes } from './options/site-settings.ts';
+import type { ServerValues } from './options/table.ts';
 import type { ServerOptions } from './running-server.ts';
 import { ownClusterOf, signOnOf } from './sign-on-options.ts';
 

@@ -3,10 +3,10 @@
 import { join, resolve } from 'node:path';
 import type { OwnCluster } from '../api/openid/known-issuers.ts';
 import type { SignOnSettings } from '../api/openid/sign-on.ts';
-import type { ServerValues } from '../base/config/server-values.ts';
 import { CopysetError } from '../base/errors.ts';
 import { readAuthorities } from '../base/net/authorities-file.ts';
 import { readTextFile } from '../base/text/text-file.ts';
+import type { ServerValues } from './options/table.ts';
 
 /** Returns undefined without single sign-on. The provider is not asked, so that its outage cannot delay the start. */
 export async function signOnOf(options: ServerValues): Promise<SignOnSettings | undefined> {

@@ -4,7 +4,7 @@ import { startLocalAdmin } from '../api/admin/http/server.ts';
 import { parseLifecycleRules } from '../api/s3/lifecycle.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
-import { comparedSettings } from '../base/config/site-settings.ts';
+import { comparedSettings } from './options/site-settings.ts';
 import { isCopysetError } from '../base/errors.ts';
 import { isWildcard } from '../base/net/own-address.ts';
 import { silentLog } from '../base/observe/log.ts';

@@ -2,12 +2,12 @@
 
 import { planCommands } from '../../planner/commands.ts';
 import { byTopic, defaultText, flagOf, hasFlag, type OptionName, options } from '../../src/base/config/options.ts';
-import { serverOptionNames } from '../../src/base/config/server-values.ts';
-import { scopes } from '../../src/base/config/site-settings.ts';
 import { variableOf } from '../../src/base/config/variables.ts';
 import { commands } from '../../src/cli/all-commands.ts';
 import { type Command, commandsOf } from '../../src/clients/terminal/command.ts';
 import { headings } from '../../src/clients/terminal/headings.ts';
+import { scopes } from '../../src/server/options/site-settings.ts';
+import { serverOptionNames } from '../../src/server/options/table.ts';
 import { markdownTable } from './table.ts';
 
 const serverOptions: readonly OptionName[] = serverOptionNames;

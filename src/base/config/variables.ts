@@ -2,8 +2,9 @@
  * Only servers and connections have environment variables. An option that says what one command does has none, because
  * a forgotten variable would apply to every later command, and could delete data.
  */
+
+import { serverOptionNames } from '../../server/options/table.ts';
 import { flagOf, type OptionName } from './options.ts';
-import { serverOptionNames } from './server-values.ts';
 
 const connectionNames = ['dir', 'config', 'adminUrl', 'endpoint', 'region', 'clientCert', 'clientKey'] as const;
 const edgeNames = ['token', 'budget', 'upstream', 'publicMaxAgeMs', 'memberListen', 'memberAddress'] as const;

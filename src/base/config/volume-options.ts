@@ -1,6 +1,7 @@
 /** The part of the table of options (options.ts) for volumes and the blocks on them. */
+
+import { initialVolumes } from '../../contracts/options/initial-volumes.ts';
 import { MiB } from '../units.ts';
-import { initialVolumes } from './initial-volumes.ts';
 import { option, optional } from './option.ts';
 import { bytes, domain, integer, storageKind, switchValue, volumeWeight } from './value.ts';
 

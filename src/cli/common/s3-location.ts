@@ -1,8 +1,8 @@
 /** Distinguishes objects (`s3://bucket/key`) from local paths. */
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { refuseUnexpandedPath } from '../../base/config/unexpanded.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { refuseUnexpandedPath } from '../../contracts/options/unexpanded.ts';
 
 export type S3Location = { readonly kind: 'remote'; readonly bucket: string; readonly key: string };
 export type LocalLocation = { readonly kind: 'local'; readonly path: string };

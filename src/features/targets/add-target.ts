@@ -1,9 +1,8 @@
 /** Checks a target that is new or comes from another site, and stores a new one. */
-
 import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import { withoutLinks } from '../../base/config/real-path.ts';
-import { refuseUnexpandedPath } from '../../base/config/unexpanded.ts';
+import { withoutLinks } from '../../contracts/options/real-path.ts';
+import { refuseUnexpandedPath } from '../../contracts/options/unexpanded.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
 import type { NewTarget } from '../../contracts/admin/target-service.ts';

@@ -3,10 +3,9 @@
  * operator may have copied its configuration. So this server listens on free ports of the loopback interface, has no
  * cache tiers and no schedule, and does not start at all if a volume or the catalog belongs to another store.
  */
-
 import { join } from 'node:path';
 import { type Defaults, resolveOptions } from '../../base/config/resolve.ts';
-import { serverOptionNames } from '../../base/config/server-values.ts';
+import { serverOptionNames } from '../options/table.ts';
 import type { SnapshotChoice } from '../../contracts/admin/backup-service.ts';
 import { type Location, readRepository } from '../../features/backup/service/repositories.ts';
 import { hasData } from '../../features/backup/service/restore-store.ts';

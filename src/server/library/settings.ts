@@ -3,11 +3,11 @@
 import type { Option } from '../../base/config/option.ts';
 import { options } from '../../base/config/options.ts';
 import { type Defaults, resolveOptions } from '../../base/config/resolve.ts';
-import { type ServerValues, serverOptionNames } from '../../base/config/server-values.ts';
 import { address, readValue, type ValueType } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { nearestName, seeChangelog } from '../../base/text/spelling.ts';
 import { MiB } from '../../base/units.ts';
+import { type ServerValues, serverOptionNames } from '../options/table.ts';
 
 type SettingName = Exclude<keyof ServerValues, 'dir'>;
 

@@ -1,7 +1,6 @@
 /** The parts of a running server that the admin service uses. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { ComparedSettings } from '../../base/config/site-settings.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { FailingJob } from '../../base/jobs/runner.ts';
 import type { ConsoleService } from '../../contracts/admin/console-service.ts';
@@ -10,6 +9,7 @@ import type { Observations } from '../../contracts/admin/early-warnings.ts';
 import type { GroupStatus } from '../../contracts/admin/group-service.ts';
 import type { TeamUsage } from '../../contracts/admin/teams.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
+import type { ComparedSettings } from '../../server/options/site-settings.ts';
 import type { AccessKey, Account } from '../access/credentials.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
 import type { SiteNode } from '../catalog/records/site.ts';

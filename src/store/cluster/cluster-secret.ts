@@ -6,10 +6,10 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
-import { refuseUnexpandedSecret } from '../../base/config/unexpanded.ts';
 import { deriveKey } from '../../base/encryption/cipher.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
+import { refuseUnexpandedSecret } from '../../contracts/options/unexpanded.ts';
 import { hasTwoRootKeys, openDataKey, readDataKey, replacesDataKey, rootKeyIdOf } from '../access/data-key.ts';
 import type { LeaseOptions } from '../catalog/lease.ts';
 import { checkRunning, findRunningNodes, readSiteState } from '../catalog/nodes.ts';

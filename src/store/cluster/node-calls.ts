@@ -1,6 +1,5 @@
 /** The calls between nodes, apart from those to volumes (volume/node). */
 
-import type { ComparedSettings } from '../../base/config/site-settings.ts';
 import type { FailingJob } from '../../base/jobs/runner.ts';
 import type { Finding, JobProgress } from '../../contracts/admin/contract.ts';
 import type { Observations } from '../../contracts/admin/early-warnings.ts';
@@ -9,6 +8,7 @@ import type { SystemDiskStatus } from '../../contracts/admin/system-disk.ts';
 import type { TeamUsage } from '../../contracts/admin/teams.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import type { ServerMemory } from '../../contracts/storage/memory-needs.ts';
+import type { ComparedSettings } from '../../server/options/site-settings.ts';
 import type { BlockLocation } from '../replica/block-store.ts';
 import type { Shortage } from '../replica/space-guard.ts';
 import { jsonOperation } from '../rpc/rpc.ts';

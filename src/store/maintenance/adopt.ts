@@ -2,9 +2,9 @@
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
-import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { NewVolume } from '../../contracts/admin/volume-service.ts';
+import type { VolumeSpec } from '../../contracts/options/initial-volumes.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { absoluteLocation, isUrl, shareEngine } from '../../contracts/storage/volume-location.ts';
 import { removeVolumeEntry } from '../catalog/placement.ts';

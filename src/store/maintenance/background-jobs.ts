@@ -1,7 +1,6 @@
 /** Starts and stops all background jobs of a store. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { BackgroundJob, JobRunner } from '../../base/jobs/runner.ts';
@@ -9,6 +8,7 @@ import { trimPauseMs } from '../../base/memory/block-memory.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
+import type { VolumeSpec } from '../../contracts/options/initial-volumes.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { AbandonedCursors } from '../catalog/positions.ts';
 import { LockExpiry } from '../object/app-locks.ts';

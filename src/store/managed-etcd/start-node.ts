@@ -7,13 +7,13 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { nodeConfigName } from '../../base/config/node-file.ts';
-import type { InheritedValues } from '../../base/config/site-settings.ts';
-import { refuseUnexpandedSiteKey } from '../../base/config/unexpanded.ts';
 import { managedCatalog } from '../../base/config/value.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { keyOfDirectory } from '../../contracts/admin/root-key-file.ts';
+import { refuseUnexpandedSiteKey } from '../../contracts/options/unexpanded.ts';
+import type { InheritedValues } from '../../server/options/site-settings.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { ensureSecretFile } from '../startup/secret-files.ts';
 import { readSiteFile } from '../startup/site/site-file.ts';

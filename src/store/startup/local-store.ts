@@ -4,9 +4,9 @@
 import { join } from 'node:path';
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
-import { placesOf } from '../../base/config/initial-volumes.ts';
-import { refuseUnexpandedSecret } from '../../base/config/unexpanded.ts';
 import type { Jobs } from '../../base/jobs/jobs.ts';
+import { placesOf } from '../../contracts/options/initial-volumes.ts';
+import { refuseUnexpandedSecret } from '../../contracts/options/unexpanded.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { isReplacedKey, openDataKey, readDataKey } from '../access/data-key.ts';
 import { allVolumes, volumeCodec } from '../catalog/records/volume-entry.ts';

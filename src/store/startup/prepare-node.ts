@@ -9,8 +9,8 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { retry } from '../../base/async/retry.ts';
-import { type InitialVolumes, pathsOf, placesOf } from '../../base/config/initial-volumes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { type InitialVolumes, pathsOf, placesOf } from '../../contracts/options/initial-volumes.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { readClasses } from '../catalog/placement.ts';

@@ -4,8 +4,8 @@
  */
 
 import { type Clock, deadline } from '../../base/clock.ts';
-import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
 import { CopysetError } from '../../base/errors.ts';
+import type { VolumeSpec } from '../../contracts/options/initial-volumes.ts';
 import { nameAlgorithm } from '../../contracts/storage/block-name.ts';
 import { lowestFormatLevel, requireReleasedLevel } from '../../contracts/storage/format-level.ts';
 import { absoluteLocation, isUrl, shareEngine } from '../../contracts/storage/volume-location.ts';

@@ -3,8 +3,8 @@
 import { readConfigFile } from '../../../base/config/file.ts';
 import type { Option } from '../../../base/config/option.ts';
 import { keyOf, type OptionName, options as table } from '../../../base/config/options.ts';
-import { serverOptionNames } from '../../../base/config/server-values.ts';
 import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { serverOptionNames } from '../../../server/options/table.ts';
 import { serverOptions } from '../../../server/server-options.ts';
 import { serveDefaults } from './serve.ts';
 

@@ -1,10 +1,10 @@
-import { serverOptionNames } from '../../../base/config/server-values.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { sh } from '../../../base/shell.ts';
 import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
 import { printDuration } from '../../../clients/terminal/print.ts';
 import type { Terminal } from '../../../clients/terminal/terminal.ts';
 import { countDevMembers, countDevNodes, countDevSites } from '../../../contracts/admin/dev-site.ts';
+import { serverOptionNames } from '../../../server/options/table.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
 import { serverOptions } from '../../../server/server-options.ts';
 import { reachable } from '../../common/connect-s3.ts';

@@ -1,16 +1,9 @@
 /** Checks the machine and the configuration, whether or not the server runs. It also writes bug reports. */
-
 import { open, writeFile } from 'node:fs/promises';
-import { serverOptionNames } from '../../../base/config/server-values.ts';
+import { serverOptionNames } from '../../../server/options/table.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { connectAdmin } from '../../../clients/admin/client.ts';
-import {
-  type Call,
-  type CommandContext,
-  defineCommand,
-  type ExitCode,
-  exitCodes,
-} from '../../../clients/terminal/command.ts';
+import { type Call, type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import { serverOptions } from '../../../server/server-options.ts';
 import { serveDefaults } from './serve.ts';

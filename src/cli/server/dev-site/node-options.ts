@@ -1,8 +1,8 @@
 /** Derives the options of each node from the options of `copyset dev --nodes`. */
 
-import { placesOf } from '../../../base/config/initial-volumes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { devNodeDirectory, devNodeNames } from '../../../contracts/admin/dev-site.ts';
+import { placesOf } from '../../../contracts/options/initial-volumes.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { ListenAddress, ServerOptions } from '../../../server/running-server.ts';
 

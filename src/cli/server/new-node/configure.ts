@@ -1,5 +1,4 @@
 /** Writes the configuration of a new node to `node.yaml` in its data directory. */
-
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseDocument } from 'yaml';
@@ -8,8 +7,8 @@ import { readConfigFile } from '../../../base/config/file.ts';
 import { type KeptOptionName, keptOptionNames, nodeConfigName } from '../../../base/config/node-file.ts';
 import type { Option } from '../../../base/config/option.ts';
 import { flagOf, keyOf, type OptionName, options as table } from '../../../base/config/options.ts';
-import { serverOptionNames } from '../../../base/config/server-values.ts';
-import type { InheritedValues } from '../../../base/config/site-settings.ts';
+import { serverOptionNames } from '../../../server/options/table.ts';
+import type { InheritedValues } from '../../../server/options/site-settings.ts';
 import { managedCatalog } from '../../../base/config/value.ts';
 import { variableOf } from '../../../base/config/variables.ts';
 import { CopysetError } from '../../../base/errors.ts';

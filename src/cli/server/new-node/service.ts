@@ -5,9 +5,9 @@ import { resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { systemClock } from '../../../base/clock.ts';
 import { readConfigFile } from '../../../base/config/file.ts';
-import { serverOptionNames } from '../../../base/config/server-values.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import { connectAdmin } from '../../../clients/admin/client.ts';
+import { serverOptionNames } from '../../../server/options/table.ts';
 import type { FileOwner } from '../../../store/startup/directory/file-owner.ts';
 
 export type Service = { readonly config: string; readonly user: FileOwner; readonly canStart: boolean };

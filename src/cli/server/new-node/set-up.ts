@@ -2,17 +2,17 @@
 
 import { join, resolve } from 'node:path';
 import { present } from '../../../base/assert.ts';
-import { pathsOf } from '../../../base/config/initial-volumes.ts';
 import { type KeptOptionName, nodeConfigName } from '../../../base/config/node-file.ts';
-import type { InheritedValues } from '../../../base/config/site-settings.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { isLoopback } from '../../../base/net/loopback.ts';
 import { hostOf } from '../../../base/net/own-address.ts';
 import { sh } from '../../../base/shell.ts';
 import type { Call, CommandContext } from '../../../clients/terminal/command.ts';
 import { printCount } from '../../../clients/terminal/print.ts';
+import { pathsOf } from '../../../contracts/options/initial-volumes.ts';
 import { rootKeyOf } from '../../../contracts/options/secret-files.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
+import type { InheritedValues } from '../../../server/options/site-settings.ts';
 import { urlOf } from '../../../server/url.ts';
 import type { InitOptions } from '../../../store/managed-etcd/admission/init-site.ts';
 import { initSite, type NewSite } from '../../../store/managed-etcd/admission/init-site.ts';

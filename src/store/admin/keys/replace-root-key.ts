@@ -1,11 +1,11 @@
 /** Begins to replace the root key, and says what is left to do. access/data-key.ts describes the steps. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { refuseUnexpandedSecret } from '../../../base/config/unexpanded.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { AccessKeyService } from '../../../contracts/admin/contract.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import type { RootKeyReplacement } from '../../../contracts/admin/root-key-replacement.ts';
+import { refuseUnexpandedSecret } from '../../../contracts/options/unexpanded.ts';
 import { isSecretKey, secretKeyRules } from '../../../contracts/s3/access-key-syntax.ts';
 import { SecretBox } from '../../access/credentials.ts';
 import {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { comparedSettings, type InheritedValues } from '../../../base/config/site-settings.ts';
+import { comparedSettings, type InheritedValues } from '../../../server/options/site-settings.ts';
 import { plainTrafficIssues } from './plain-traffic.ts';
 
 const two = ['10.0.0.1:9001', '10.0.0.2:9001'];

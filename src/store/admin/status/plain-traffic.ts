@@ -1,5 +1,5 @@
 /** Tells a site that `node init` has not given TLS, such as an older one, how to encrypt its traffic. */
-import { notSet } from '../../../base/config/site-settings.ts';
+import { notSet } from '../../../server/options/site-settings.ts';
 import { isLoopback } from '../../../base/net/loopback.ts';
 import { hostOf } from '../../../base/net/own-address.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';

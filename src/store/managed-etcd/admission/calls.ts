@@ -1,6 +1,7 @@
 /** The calls with which a machine joins a site. join-site.ts has the steps. */
-import type { InheritedValues } from '../../../base/config/site-settings.ts';
+
 import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
+import type { InheritedValues } from '../../../server/options/site-settings.ts';
 import type { AccessKey } from '../../access/credentials.ts';
 import type { NodeAddresses } from '../../catalog/records/site.ts';
 import { jsonOperation } from '../../rpc/rpc.ts';

@@ -6,9 +6,9 @@
 
 import { access, chown, constants, mkdir, readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { refuseUnexpandedPath } from '../../../base/config/unexpanded.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
+import { refuseUnexpandedPath } from '../../../contracts/options/unexpanded.ts';
 import { makeDirectory } from './make-directory.ts';
 
 export type FileOwner = { readonly uid: number; readonly gid: number };

@@ -1,8 +1,8 @@
 /** Creates directories so that they survive a power failure: the entry in the parent directory must be synced, too. */
 import { access, constants, mkdir, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { refuseUnexpandedPath } from '../../../base/config/unexpanded.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { refuseUnexpandedPath } from '../../../contracts/options/unexpanded.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 
 /** Creates the directory and its missing parents with mode 0700. All of them are durable afterwards. */

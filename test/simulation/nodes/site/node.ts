@@ -6,13 +6,13 @@
 import { type CallOptions, raceAbort } from '../../../../src/base/async/abort.ts';
 import { InFlight } from '../../../../src/base/async/promises.ts';
 import { settlesWithin, steadyClock } from '../../../../src/base/clock.ts';
-import { placesOf } from '../../../../src/base/config/initial-volumes.ts';
 import { CopysetError, toCopysetError } from '../../../../src/base/errors.ts';
 import { Jobs } from '../../../../src/base/jobs/jobs.ts';
 import { JobRunner } from '../../../../src/base/jobs/runner.ts';
 import { BlockMemory } from '../../../../src/base/memory/block-memory.ts';
 import { createLog, type Log } from '../../../../src/base/observe/log.ts';
 import { MetricRegistry } from '../../../../src/base/observe/metrics/registry.ts';
+import { placesOf } from '../../../../src/contracts/options/initial-volumes.ts';
 import { MemoryCache } from '../../../../src/store/cache/memory-cache.ts';
 import { continueStamps } from '../../../../src/store/catalog/stamps.ts';
 import type { Cluster } from '../../../../src/store/cluster/cluster.ts';

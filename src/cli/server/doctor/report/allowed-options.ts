@@ -2,7 +2,7 @@
 import type { Option } from '../../../../base/config/option.ts';
 import { keyOf, options } from '../../../../base/config/options.ts';
 import type { Origins } from '../../../../base/config/resolve.ts';
-import { type ServerValues, serverOptionNames } from '../../../../base/config/server-values.ts';
+import { type ServerValues, serverOptionNames } from '../../../../server/options/table.ts';
 
 export type Configuration = { readonly values: ServerValues; readonly origins: Origins<keyof ServerValues> };
 

@@ -5,9 +5,9 @@ import generated from '../../../../api/admin/http/generated/results.json' with {
 import { systemClock } from '../../../../base/clock.ts';
 import type { Option } from '../../../../base/config/option.ts';
 import { options } from '../../../../base/config/options.ts';
-import { serverOptionNames } from '../../../../base/config/server-values.ts';
 import { auditLine } from '../../../../base/observe/audit.ts';
 import { createLog } from '../../../../base/observe/log.ts';
+import { serverOptionNames } from '../../../../server/options/table.ts';
 import { allowedLog } from './allowed-log.ts';
 import { allowedOptions, type Configuration } from './allowed-options.ts';
 import { AllowedResults } from './allowed-results.ts';

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
 import { resolveWithOrigins } from '../../../../base/config/resolve.ts';
-import { serverOptionNames } from '../../../../base/config/server-values.ts';
 import { connectAdmin } from '../../../../clients/admin/client.ts';
+import { serverOptionNames } from '../../../../server/options/table.ts';
 import { collectReport } from './report.ts';
 
 test('a check that hangs is named, and the later checks still run', async () => {

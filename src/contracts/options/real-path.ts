@@ -1,8 +1,8 @@
 /** Finds out where a path leads. */
 import { readlink, realpath } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
-import { isUrl } from '../../contracts/storage/volume-location.ts';
-import { CopysetError } from '../errors.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { isUrl } from '../storage/volume-location.ts';
 
 /** The limit of Linux. */
 const maxLinks = 40;

@@ -1,5 +1,5 @@
 /** The entries of the option table that configure a server. `dev`, `serve` and `startServer` accept all of them. */
-import type { OptionName, Values } from './options.ts';
+import type { OptionName, Values } from '../../base/config/options.ts';
 
 export const serverOptionNames = [
   'dir',

@@ -3,11 +3,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { isCopysetError } from '../errors.ts';
-import { nearestName } from '../text/spelling.ts';
-import { parseConfig, readConfigFile } from './file.ts';
-import { keyOf, type OptionName, options } from './options.ts';
-import { rejectMisspelledVariables, resolveWithOrigins } from './resolve.ts';
+import { parseConfig, readConfigFile } from '../base/config/file.ts';
+import { keyOf, type OptionName, options } from '../base/config/options.ts';
+import { rejectMisspelledVariables, resolveWithOrigins } from '../base/config/resolve.ts';
+import { isCopysetError } from '../base/errors.ts';
+import { nearestName } from '../base/text/spelling.ts';
 
 const names = ['dir', 'listen', 'volumes', 'replicas', 'memoryBytes', 'hostDomains', 'rootSecretKey'] as const;
 

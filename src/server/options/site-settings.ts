@@ -1,7 +1,7 @@
 /** Says which options of a server belong to its site, and which to its machine. */
-import type { Option } from './option.ts';
-import { keyOf, options } from './options.ts';
-import { type ServerValues, serverOptionNames } from './server-values.ts';
+import type { Option } from '../../base/config/option.ts';
+import { keyOf, options } from '../../base/config/options.ts';
+import { type ServerValues, serverOptionNames } from './table.ts';
 
 /**
  * - `site`: a joining node inherits it, and `status` warns if nodes differ.

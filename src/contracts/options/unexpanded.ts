@@ -4,8 +4,8 @@
  */
 import { existsSync } from 'node:fs';
 import { basename, dirname } from 'node:path';
-import { isPlaceholder } from '../../contracts/s3/access-key-syntax.ts';
-import { CopysetError } from '../errors.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { isPlaceholder } from '../s3/access-key-syntax.ts';
 
 const shorthands: readonly (readonly [RegExp, string])[] = [
   [/^~/, 'Copyset does not expand ~; write the whole path'],
