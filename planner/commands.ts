@@ -1,11 +1,16 @@
 /** The commands of `copyset plan`. The CLI loads them only when the first argument is `plan` or `help`. */
-import { flagOf } from '../src/base/config/options.ts';
+
+import { flagOf } from '../src/base/config/option.ts';
 import { CopysetError } from '../src/base/errors.ts';
 import { readTextFile } from '../src/base/text/text-file.ts';
-import { type Command, defineCommand, exitCodes } from '../src/clients/terminal/command.ts';
+import { type Command, commandDefiner, exitCodes } from '../src/clients/terminal/command.ts';
+import type { commonOptions } from '../src/clients/terminal/options.ts';
 import type { Terminal } from '../src/clients/terminal/terminal.ts';
+import { planOptions } from './options.ts';
 import type { Chart } from './plots.ts';
 import type { RawInputs } from './question.ts';
+
+const defineCommand = commandDefiner<typeof commonOptions & typeof planOptions>();
 
 const plan = defineCommand({
   name: 'plan',
@@ -76,7 +81,7 @@ function pairsOf(texts: readonly string[]): Record<string, string> {
     texts.map((text) => {
       const [, name, value] = /^([^=]+)=(.+)$/.exec(text) ?? [];
       if (name !== undefined && value !== undefined) return [name, value];
-      throw new CopysetError('request.invalid', `${flagOf('set')} is "${text}"; write NAME=VALUE`);
+      throw new CopysetError('request.invalid', `${flagOf(planOptions, 'set')} is "${text}"; write NAME=VALUE`);
     }),
   );
 }

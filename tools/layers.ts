@@ -33,8 +33,8 @@ export const modules: Readonly<Record<string, Module>> = {
   'base/config': {
     imports: [],
     purpose: [
-      'The table of all options, and the configuration file.',
-      'Flags, environment variables and help are generated from that table.',
+      'Reads options from flags, the environment and a configuration file.',
+      'It declares none itself, because each option lives with what it configures.',
     ],
   },
   'base/observe': {
@@ -468,6 +468,23 @@ export const modules: Readonly<Record<string, Module>> = {
       'It deletes old checkpoints when newer ones are intact and durable.',
     ],
   },
+  'server/options': {
+    imports: [
+      'store/startup',
+      'api/openid',
+      'api/s3',
+      'api/admin',
+      'features/hub',
+      'features/sites',
+      'features/edge',
+      'features/backup',
+      'features/events',
+    ],
+    purpose: [
+      'Assembles the options of a server from the `options.ts` of each module.',
+      'It knows which of them the nodes of a site share.',
+    ],
+  },
   server: {
     imports: [
       'store/offline',
@@ -499,11 +516,12 @@ export const modules: Readonly<Record<string, Module>> = {
       'features/events',
       'features/targets',
       'features/checkpoints',
+      'server/options',
     ],
     purpose: ['Starts and stops one process.', 'It owns the listeners, the data threads and monitoring.'],
   },
   'server/library': {
-    imports: ['clients/admin', 'store/startup', 'server'],
+    imports: ['clients/admin', 'store/startup', 'server', 'server/options'],
     purpose: [
       'What programs import from the npm package.',
       'It starts a store inside their process, usually for a test, and exports the admin client.',
@@ -553,7 +571,16 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'cli/server/doctor': {
-    imports: ['store/offline', 'clients/hub', 'api/s3', 'store/admin', 'api/admin', 'features/hub', 'server'],
+    imports: [
+      'store/offline',
+      'clients/hub',
+      'api/s3',
+      'store/admin',
+      'api/admin',
+      'features/hub',
+      'server',
+      'server/options',
+    ],
     purpose: [
       'The program behind `copyset doctor` and `copyset catalog recover`.',
       'It checks a machine and its configuration, says how to fix what is wrong, and writes bug reports.',
@@ -571,6 +598,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'server',
       'cli/common',
       'cli/server/doctor',
+      'server/options',
     ],
     purpose: [
       'The commands that start, set up, examine or rescue a server, such as `serve` and `node join`.',
@@ -578,14 +606,14 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   cli: {
-    imports: ['clients/terminal', 'planner', 'cli/common', 'cli/client', 'cli/server'],
+    imports: ['clients/terminal', 'planner', 'cli/common', 'cli/client', 'cli/server', 'server/options'],
     purpose: ['The `copyset` command line.', 'It parses arguments, runs a command and reports its errors.'],
   },
 };
 
 /**
  * The layers of features/sites, from the top. Each imports only the layers after it. The feature's `start.ts` is above
- * them all, and its two contracts are below them all.
+ * them all, and its contracts and options are below them all.
  */
 export const siteLayers: readonly string[] = [
   'start.ts',
@@ -598,6 +626,7 @@ export const siteLayers: readonly string[] = [
   'group',
   'replication.ts',
   'peers.ts',
+  'options.ts',
 ];
 
 /** These modules and all in clients/ work without a server. They import nothing else but `base` and `contracts`. */

@@ -3,11 +3,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { planCommands } from '../../planner/commands.ts';
-import { flagOf } from '../base/config/options.ts';
+import { flagOf } from '../base/config/option.ts';
 import type { Environment, Given } from '../base/config/resolve.ts';
 import type { Command } from '../clients/terminal/command.ts';
 import { commands } from './all-commands.ts';
 import { optionsOf } from './command-options.ts';
+import { allOptions, optionNamesOf } from './options.ts';
 
 const withDirectory = [...commands, ...planCommands].filter(({ options }) => options.includes('dir'));
 let folder: string;
@@ -62,7 +63,11 @@ test.each(['force', 'delete', 'yes', 'dry-run', 'exclude', 'overwrite', 'recursi
     const variable = `COPYSET_${word.replaceAll('-', '_').toUpperCase()}`;
     for (const { name, options } of withDirectory) {
       const resolved = resolve(name, {}, { [variable]: 'true' });
-      if (options.map(flagOf).includes(`--${word}`))
+      if (
+        optionNamesOf(options)
+          .map((each) => flagOf(allOptions, each))
+          .includes(`--${word}`)
+      )
         await expect(resolved, name).rejects.toThrow(`unset ${variable}, and pass --${word} instead`);
       else expect((await resolved).values, name).toEqual((await resolve(name, {})).values);
     }
@@ -81,6 +86,10 @@ test.each([
   ['key replace-root', '--root-secret-key-file', { COPYSET_ROOT_SECRET_KEY_FILE: '/old-secret' }],
   ['balancer', '--listen', { COPYSET_LISTEN: '0.0.0.0:9000' }],
 ])("%s does not take its %s from the server's variable", async (name, flag, environment) => {
-  expect(withDirectory.find((each) => each.name === name)?.options.map(flagOf)).toContain(flag);
+  expect(
+    optionNamesOf(withDirectory.find((each) => each.name === name)?.options ?? []).map((each) =>
+      flagOf(allOptions, each),
+    ),
+  ).toContain(flag);
   expect((await resolve(name, {}, environment)).values).toEqual((await resolve(name, {})).values);
 });

@@ -3,16 +3,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { runWithText } from '../../test/support/run-command.ts';
 import { parseConfig, readConfigFile } from '../base/config/file.ts';
-import { keyOf, type OptionName, options } from '../base/config/options.ts';
+import { keyOf, namesOf } from '../base/config/option.ts';
 import { rejectMisspelledVariables, resolveWithOrigins } from '../base/config/resolve.ts';
 import { isCopysetError } from '../base/errors.ts';
 import { nearestName } from '../base/text/spelling.ts';
+import { allOptions, type OptionName } from './options.ts';
 
 const names = ['dir', 'listen', 'volumes', 'replicas', 'memoryBytes', 'hostDomains', 'rootSecretKey'] as const;
 
 function parse(...lines: readonly string[]): Record<string, unknown> {
-  const { entries } = parseConfig(lines.join('\n'), { path: 'copyset.yaml', names });
+  const { entries } = parseConfig(allOptions, lines.join('\n'), { path: 'copyset.yaml', names });
   return Object.fromEntries([...entries].map(([name, { value }]) => [name, value]));
 }
 
@@ -107,33 +109,33 @@ describe('a configuration file', () => {
   test('that cannot be read or is too long is reported with its path', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-config-'));
     const path = join(folder, 'c.yaml');
-    await expect(readConfigFile(path, names)).rejects.toMatchObject({
+    await expect(readConfigFile(allOptions, path, names)).rejects.toMatchObject({
       code: 'request.invalid',
       message: expect.stringContaining(path) as unknown,
     });
-    await expect(readConfigFile(folder, names)).rejects.toThrow(folder);
+    await expect(readConfigFile(allOptions, folder, names)).rejects.toThrow(folder);
     await writeFile(path, `# ${'x'.repeat(2 ** 20)}`);
-    await expect(readConfigFile(path, names)).rejects.toThrow('longer than 1 MiB');
+    await expect(readConfigFile(allOptions, path, names)).rejects.toThrow('longer than 1 MiB');
     await writeFile(path, 'replicas: 2');
-    expect((await readConfigFile(path, names)).entries.get('replicas')).toEqual({ value: 2, line: 1 });
+    expect((await readConfigFile(allOptions, path, names)).entries.get('replicas')).toEqual({ value: 2, line: 1 });
     await rm(folder, { recursive: true });
   });
 });
 
 test('flags override the environment, then the file, then defaults; each value has its source', () => {
-  const file = parseConfig('dir: /file\nreplicas: 2\nvolumes: 7', { path: 'c.yaml', names });
+  const file = parseConfig(allOptions, 'dir: /file\nreplicas: 2\nvolumes: 7', { path: 'c.yaml', names });
   const environment = { COPYSET_DIR: '/env', COPYSET_VOLUMES: '6' };
-  const { values, origins } = resolveWithOrigins(
-    ['dir', 'replicas', 'volumes', 'listen', 'memoryBytes'],
-    { dir: '/flag' },
+  const { values, origins } = resolveWithOrigins(allOptions, ['dir', 'replicas', 'volumes', 'listen', 'memoryBytes'], {
+    given: { dir: '/flag' },
     environment,
-    { file, defaults: { memoryBytes: 2 ** 30 } },
-  );
+    file,
+    defaults: { memoryBytes: 2 ** 30 },
+  });
   expect(values).toEqual({
     dir: '/flag',
     replicas: 2,
     volumes: 6,
-    listen: options.listen.default,
+    listen: allOptions.listen.default,
     memoryBytes: 2 ** 30,
   });
   expect(origins).toEqual({
@@ -148,14 +150,16 @@ test('flags override the environment, then the file, then defaults; each value h
 test('misspelled environment variables are reported, unrelated ones ignored', () => {
   const wanted: OptionName[] = ['volumes', 'listen', 'dir', 'rootSecretKeyFile'];
   const message = 'unknown environment variable COPYSET_VOLUMSE; did you mean COPYSET_VOLUMES? If an earlier release';
-  expect(() => rejectMisspelledVariables(wanted, { COPYSET_VOLUMSE: '3' })).toThrow(message);
+  expect(() => rejectMisspelledVariables(allOptions, wanted, { COPYSET_VOLUMSE: '3' })).toThrow(message);
   const injected = ['SERVICE_HOST', 'SERVICE_PORT', 'PORT', 'PORT_9000_TCP', 'PORT_9000_TCP_ADDR', 'SERVICE_PORT_S3'];
   const others = [...injected, 'DOMAIN', 'JSON'].map((name) => [`COPYSET_${name}`, 'x']);
-  expect(() => rejectMisspelledVariables(wanted, { ...Object.fromEntries(others), VOLUMSE: '3' })).not.toThrow();
+  expect(() =>
+    rejectMisspelledVariables(allOptions, wanted, { ...Object.fromEntries(others), VOLUMSE: '3' }),
+  ).not.toThrow();
 });
 
 test('a misspelled name is matched to the nearest known one', () => {
-  const known = (Object.keys(options) as OptionName[]).map(keyOf);
+  const known = namesOf(allOptions).map((each) => keyOf(allOptions, each));
   for (const [given, meant] of [
     ['volumse', 'volumes'],
     ['listn', 'listen'],
@@ -168,6 +172,6 @@ test('a misspelled name is matched to the nearest known one', () => {
   }
 });
 
-test('the variables that `copyset lock` sets do not count as misspelled', () => {
-  expect(() => rejectMisspelledVariables(['rack'], { COPYSET_LOCK: 'job:1' })).not.toThrow();
+test('the variables that `copyset lock` sets do not count as misspelled', async () => {
+  expect((await runWithText(['config', 'show'], { COPYSET_LOCK: 'job:1' })).code).toBe(0);
 });

@@ -1,16 +1,21 @@
 /** Asks before a command deletes. An answer never changes the options of the call, so it cannot stand for --force. */
 
 import { createHash } from 'node:crypto';
-import type { OptionName } from '../base/config/options.ts';
 import { CopysetError } from '../base/errors.ts';
-import { type Call, type Command, type CommandContext, type ExitCode, exitCodes } from '../clients/terminal/command.ts';
+import {
+  type Command,
+  type CommandContext,
+  type CommonCall,
+  type ExitCode,
+  exitCodes,
+} from '../clients/terminal/command.ts';
 import { printLine } from '../clients/terminal/print.ts';
 import type { ConfirmedObjects } from './common/confirmed-objects.ts';
 import { toCommandError } from './common/report-error.ts';
 
 export async function runWithConfirmation(
   command: Command,
-  call: Call<OptionName>,
+  call: CommonCall,
   context: Omit<CommandContext, 'confirm'>,
 ): Promise<ExitCode> {
   const { err, readLine } = context.terminal;

@@ -2,15 +2,15 @@
 
 import { CommanderError, Option, Command as Parser } from 'commander';
 import type { Option as OptionEntry } from '../base/config/option.ts';
-import { byTopic, defaultText, flagOf, hasFlag, type OptionName, options } from '../base/config/options.ts';
+import { defaultText, flagOf, hasFlag, variableOf } from '../base/config/option.ts';
 import type { Given } from '../base/config/resolve.ts';
-import { variableOf } from '../base/config/variables.ts';
 import { seeChangelog } from '../base/text/spelling.ts';
 import { version } from '../base/version.ts';
 import { type Command, commandsOf, type ExitCode, exitCodes, hasTopics } from '../clients/terminal/command.ts';
 import { headings } from '../clients/terminal/headings.ts';
 import { createOutput, escapingTerminal } from '../clients/terminal/print.ts';
 import type { Terminal } from '../clients/terminal/terminal.ts';
+import { byTopic } from '../contracts/options/topics.ts';
 import { refuseUnexpandedPath } from '../contracts/options/unexpanded.ts';
 import { everydayCommands } from './client/everyday-commands.ts';
 import { optionsOf } from './command-options.ts';
@@ -18,6 +18,7 @@ import { adminConnection } from './common/connect-admin.ts';
 import { reportError } from './common/report-error.ts';
 import { runWithConfirmation } from './confirmation.ts';
 import { fullHelp, shortHelp } from './help.ts';
+import { allOptions, type OptionName, optionNamesOf } from './options.ts';
 
 /** Loads only the commands that the arguments can mean, so that an everyday command starts quickly. */
 async function commandsFor(args: readonly string[]): Promise<readonly Command[]> {
@@ -124,18 +125,24 @@ function addCommand(parser: Parser, command: Command, action: Action): void {
   let position = 0;
   const inOrder = (text: string, before?: string) =>
     `${before === undefined ? '' : `${before}\n`}${++position} ${text}`;
-  const names = hasTopics(command) ? [...byTopic(command.options).values()].flat() : command.options;
+  const own = optionNamesOf(command.options);
+  const names = hasTopics(command) ? [...byTopic(allOptions, own).values()].flat() : own;
   if (hasTopics(command)) parser.optionsGroup('General:').helpOption('-h, --help');
-  const attributes = names.filter(hasFlag).map((name) => {
-    const option = new Option(`${shortOf(name)}${flagOf(name)} ${formOf(name)}`.trim(), helpOf(name, command));
-    // A flag such as --no-wait is an option of its own. Commander would make it the opposite of --wait.
-    option.negate = false;
-    const { type } = options[name] as OptionEntry;
-    if (type.repeats) option.argParser(type.isOrdered ? inOrder : joining(type));
-    if (hasTopics(command)) option.helpGroup(`${options[name].topic}:`);
-    parser.addOption(option);
-    return [name, option.attributeName()] as const;
-  });
+  const attributes = names
+    .filter((name) => hasFlag(allOptions[name]))
+    .map((name) => {
+      const option = new Option(
+        `${shortOf(name)}${flagOf(allOptions, name)} ${formOf(name)}`.trim(),
+        helpOf(name, command),
+      );
+      // A flag such as --no-wait is an option of its own. Commander would make it the opposite of --wait.
+      option.negate = false;
+      const { type } = allOptions[name] as OptionEntry;
+      if (type.repeats) option.argParser(type.isOrdered ? inOrder : joining(type));
+      if (hasTopics(command)) option.helpGroup(`${allOptions[name].topic}:`);
+      parser.addOption(option);
+      return [name, option.attributeName()] as const;
+    });
   parser.action(async () => {
     const parsed = parser.opts<Given>();
     const given = Object.fromEntries(attributes.map(([name, attribute]) => [name, parsed[attribute]]));
@@ -150,18 +157,18 @@ function joining({ standsAlone = () => false }: OptionEntry['type']) {
 }
 
 function shortOf(name: OptionName): string {
-  const { short }: OptionEntry = options[name];
+  const { short }: OptionEntry = allOptions[name];
   return short === undefined ? '' : `-${short}, `;
 }
 
 function formOf(name: OptionName): string {
-  const { form } = options[name].type;
+  const { form } = allOptions[name].type;
   return form === '' ? '' : `<${form}>`;
 }
 
 function helpOf(name: OptionName, { defaults }: Command): string {
-  const fallback = defaultText(name, defaults?.[name]);
-  const variable = variableOf(name);
+  const fallback = defaultText(allOptions[name], defaults?.[name]);
+  const variable = variableOf(allOptions, name);
   const notes = [...(fallback === '' ? [] : [`default ${fallback}`]), ...(variable ? [`env ${variable}`] : [])];
-  return notes.length === 0 ? options[name].text : `${options[name].text} (${notes.join(', ')})`;
+  return notes.length === 0 ? allOptions[name].text : `${allOptions[name].text} (${notes.join(', ')})`;
 }

@@ -2,9 +2,10 @@
  * Decides which directories and files of a node a call with an access key may name. Calls on the socket are not
  * checked, because their caller has the files of the server's user anyway. See docs/design/access.md.
  */
+
 import type { RequireAllowedPaths } from '../api/admin/authorize.ts';
 import { type CallOptions, raceAbort } from '../base/async/abort.ts';
-import { keyOf, options as table } from '../base/config/options.ts';
+import { keyOf } from '../base/config/option.ts';
 import { path as pathValue } from '../base/config/value.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { OperationName } from '../contracts/admin/operations.ts';
@@ -15,7 +16,7 @@ import { allTargets, targetCodec } from '../store/catalog/records/attachment.ts'
 import { collectRecords } from '../store/catalog/stored.ts';
 import type { Storage } from '../store/startup/storage.ts';
 import { localPathsOf } from './local-paths.ts';
-import { type ServerValues, serverOptionNames } from './options/table.ts';
+import { type ServerValues, serverOptionNames, serverTable } from './options/table.ts';
 import type { ServerOptions } from './running-server.ts';
 
 export type PlaceSettings = Pick<ServerOptions, 'allowedDirectories' | 'volumes' | 'backupUrl'>;
@@ -58,12 +59,13 @@ export async function checkAllowedDirectories(values: ServerValues): Promise<voi
   for (const directory of values.allowedDirectories) {
     for (const name of serverOptionNames) {
       const value = values[name];
-      if (typeof value !== 'string' || (table[name].type !== pathValue && name !== 'backupUrl')) continue;
+      if (typeof value !== 'string' || (serverTable[name].type !== pathValue && name !== 'backupUrl')) continue;
       // The backups may be in a directory from which an administrator restores. No target can write into them.
       if (name === 'backupUrl' && !isUrl(value)) continue;
       for (const path of localPathsOf(value)) {
         if (!isInside(await withoutLinks(path), await withoutLinks(directory))) continue;
-        const problem = `allowed-directories has ${directory}, which opens ${path} (${keyOf(name)}) to access keys`;
+        const key = keyOf(serverTable, name);
+        const problem = `allowed-directories has ${directory}, which opens ${path} (${key}) to access keys`;
         throw new CopysetError('request.invalid', `${problem}. Name a directory that does not contain it`);
       }
     }

@@ -1,11 +1,12 @@
 /** Checks the options that only a site with its own etcd has: `node-peers` and `tls: site`. */
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
-import type { ServerValues } from './options/table.ts';
-import { managedCatalog, printAddress } from '../base/config/value.ts';
+import { printAddress } from '../base/config/value.ts';
 import { CopysetError } from '../base/errors.ts';
 import { parseSiteKey } from '../contracts/admin/site-key.ts';
+import { managedCatalog } from '../contracts/options/values.ts';
 import type { PeerSettings, SiteTls } from '../store/managed-etcd/start-node.ts';
+import type { ServerValues } from './options/table.ts';
 import type { ServerOptions } from './running-server.ts';
 
 export function managedOptions(values: ServerValues): Pick<ServerOptions, 'catalog' | 'peerSettings' | 'siteTls'> {

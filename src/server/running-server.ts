@@ -3,7 +3,6 @@ import type { Writable } from 'node:stream';
 import type { OwnCluster } from '../api/openid/known-issuers.ts';
 import type { SignOnSettings } from '../api/openid/sign-on.ts';
 import type { CertificateFiles } from '../api/s3/http/certificate-files.ts';
-import type { InheritedValues } from './options/site-settings.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { JobRunner } from '../base/jobs/runner.ts';
 import type { BackendSettings } from '../clients/balancer/backend.ts';
@@ -15,6 +14,7 @@ import type { HubSettings } from '../features/hub/settings.ts';
 import type { SiteSettings } from '../features/sites/start.ts';
 import type { PeerSettings, SiteTls } from '../store/managed-etcd/start-node.ts';
 import type { StoreOptions } from '../store/runtime/open-store.ts';
+import type { InheritedValues } from './options/site-settings.ts';
 import type { ProcessState } from './process-state.ts';
 
 export type ListenAddress = { readonly host: string; readonly port: number };
@@ -30,6 +30,8 @@ type OwnOptions = {
   readonly processState?: ProcessState;
   /** What a joining node inherits from this one, and what `status` compares. */
   readonly siteSettings?: InheritedValues;
+  /** Those of `siteSettings` that name files. */
+  readonly siteFiles?: InheritedValues;
   readonly peerSettings?: PeerSettings | undefined;
   /** Set if the node signs the certificate of `tls` itself. */
   readonly siteTls?: SiteTls | undefined;

@@ -7,8 +7,9 @@ import { absoluteLocation } from '../contracts/storage/volume-location.ts';
 import { checkKeySettings } from '../store/runtime/key-sources.ts';
 import { checkAllowedDirectories } from './allowed-directories.ts';
 import { managedOptions } from './managed-options.ts';
-import { type InheritedValues, inheritedNames, scopes } from './options/site-settings.ts';
+import { filesAmong, type InheritedValues, inheritedNames } from './options/site-settings.ts';
 import type { ServerValues } from './options/table.ts';
+import { serverTable } from './options/table.ts';
 import type { ServerOptions } from './running-server.ts';
 import { ownClusterOf, signOnOf } from './sign-on-options.ts';
 
@@ -26,10 +27,12 @@ export async function serverOptions(options: ServerValues): Promise<ServerOption
   const signed = managed.siteTls && { tlsCert: managed.siteTls.path, tlsKey: managed.siteTls.path };
   const tls = tlsOf({ ...options, ...signed });
   const isOnlyForAdmin = options.tls === 'site-admin';
+  const siteSettings = inheritedValuesOf(options);
   const read = {
     rootKey: await rootKeyOf(options),
     tls: isOnlyForAdmin ? undefined : tls,
-    siteSettings: inheritedValuesOf(options),
+    siteSettings,
+    siteFiles: filesAmong(siteSettings),
     signOn: await signOnOf(options),
     kubernetes: await ownClusterOf(options),
     adminTls: adminTlsOf(adminTlsCert, adminTlsKey, options.tlsClientCa) ?? (isOnlyForAdmin ? tls : undefined),
@@ -41,7 +44,7 @@ export async function serverOptions(options: ServerValues): Promise<ServerOption
 function inheritedValuesOf(options: ServerValues): InheritedValues {
   const entries = inheritedNames.map((name) => {
     const value = options[name];
-    const isPath = typeof value === 'string' && (scopes[name] === 'file' || name === 'backupUrl');
+    const isPath = typeof value === 'string' && (serverTable[name].scope === 'file' || name === 'backupUrl');
     return [name, isPath ? absoluteLocation(value) : value];
   });
   return Object.fromEntries(entries);

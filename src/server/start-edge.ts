@@ -1,5 +1,4 @@
 /** Starts the process of an edge: its directory, its S3 API, its metrics, and the admin API on a Unix socket. */
-
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { Writable } from 'node:stream';
@@ -7,8 +6,6 @@ import { startLocalAdmin } from '../api/admin/http/server.ts';
 import { defaultS3Limits } from '../api/s3/limits.ts';
 import { fromUtf8, utf8 } from '../base/bytes.ts';
 import { systemClock } from '../base/clock.ts';
-import { edgeOptions } from '../base/config/edge-options.ts';
-import { type BlockEncryption, encryptsBlocks } from '../base/config/node-options.ts';
 import type { Address } from '../base/config/value.ts';
 import { CopysetError } from '../base/errors.ts';
 import { trimPauseMs } from '../base/memory/block-memory.ts';
@@ -22,15 +19,16 @@ import { lowestFormatLevel, requireReleasedLevel } from '../contracts/storage/fo
 import { openEdge } from '../features/edge/edge.ts';
 import type { MemberSettings } from '../features/edge/fleet/membership.ts';
 import { defineAtEdge } from '../features/edge/metrics.ts';
+import { edgeOptions } from '../features/edge/options.ts';
 import type { ServedView } from '../features/edge/served-view.ts';
 import { parseToken } from '../features/edge/site/token.ts';
 import { viewLimits } from '../features/edge/view.ts';
 import { hubBucketsOf } from '../features/hub/settings.ts';
-import type { Disk } from '../store/disk/disk.ts';
-import { readWholeFile, replaceFile } from '../store/disk/disk.ts';
+import { type Disk, readWholeFile, replaceFile } from '../store/disk/disk.ts';
 import { openOsDisk } from '../store/disk/os/os-disk.ts';
 import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
 import { lockEdgeDirectory, migrateEdgeDirectory, openEdgeStorage } from '../store/runtime/edge-storage.ts';
+import { type BlockEncryption, encryptsBlocks } from '../store/startup/options.ts';
 import { divideMemory } from './memory-shares.ts';
 import { memoryMetrics } from './monitoring/data-path-metrics.ts';
 import { startMonitoring } from './monitoring/monitoring.ts';

@@ -1,8 +1,8 @@
 /** Gives a node with managed etcd its log and its health checks, before its server starts. */
 import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
-import { managedCatalog } from '../base/config/value.ts';
 import { createLog } from '../base/observe/log.ts';
+import { managedCatalog } from '../contracts/options/values.ts';
 import { withNewestCopy } from '../features/backup/catalog-copy/read-copy.ts';
 import { enterSite, type PeerSettings, startFormerNode, startManagedNode } from '../store/managed-etcd/start-node.ts';
 import { outputTo } from './monitoring/log-output.ts';

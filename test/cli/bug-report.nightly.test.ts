@@ -1,4 +1,5 @@
 /** `copyset doctor --report` on a store with problems. Every name and every secret contains the word "canary". */
+
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -7,7 +8,7 @@ import { parse } from 'yaml';
 import { resolveWithOrigins } from '../../src/base/config/resolve.ts';
 import { collectReport } from '../../src/cli/server/doctor/report/report.ts';
 import { connectAdmin } from '../../src/clients/admin/client.ts';
-import { serverOptionNames } from '../../src/server/options/table.ts';
+import { serverOptionNames, serverTable } from '../../src/server/options/table.ts';
 import { Uploader } from '../features/hub/uploader.ts';
 import { S3Client } from '../support/client.ts';
 import { type DevProcess, launchDev, startDev } from '../support/dev-process.ts';
@@ -139,7 +140,7 @@ test('mistakes in the call are explained, and no file is overwritten', async () 
 
 test('a server that hangs does not hold up the report', async () => {
   process.kill(dev.ready.pid, 'SIGSTOP');
-  const configuration = resolveWithOrigins(serverOptionNames, { dir }, {});
+  const configuration = resolveWithOrigins(serverTable, serverOptionNames, { given: { dir } });
   const text = await collectReport({ admin: connectAdmin(dir), configuration, timeoutMs: 500 });
   expect(withoutSecrets(text)).toMatchObject({
     status: { failed: { code: 'timeout' } },

@@ -1,6 +1,7 @@
 /**
  * Runs the commands of docs/operating as an operator would. A new command needs an entry here, or a test of its own.
  */
+
 import { randomBytes } from 'node:crypto';
 import { existsSync, globSync } from 'node:fs';
 import { appendFile, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
@@ -9,8 +10,9 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { planCommands } from '../../planner/commands.ts';
-import { flagOf } from '../../src/base/config/options.ts';
+import { flagOf } from '../../src/base/config/option.ts';
 import { commands } from '../../src/cli/all-commands.ts';
+import { allOptions, optionNamesOf } from '../../src/cli/options.ts';
 import { freePorts } from '../../tools/engines/child.ts';
 import { pythonTool } from '../api/s3/stock-clients/python-tool.ts';
 import { describeClient, output } from '../api/s3/stock-clients/support/presence.ts';
@@ -253,7 +255,7 @@ describeClient('Encryption', await pythonTool('awscli'), (found) => {
 function exists(line: string): boolean {
   const words = line.replace(/^copyset /, '');
   const command = known.findLast(({ name }) => words === name || words.startsWith(`${name} `));
-  const flags = command?.options.map(flagOf) ?? [];
+  const flags = optionNamesOf(command?.options ?? []).map((each) => flagOf(allOptions, each));
   return command !== undefined && (words.match(/--[a-z-]+/g) ?? []).every((flag) => flags.includes(flag));
 }
 

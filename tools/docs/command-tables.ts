@@ -1,12 +1,12 @@
 /** Prints the references of commands and options, under the same headings as in the help. */
 
 import { planCommands } from '../../planner/commands.ts';
-import { byTopic, defaultText, flagOf, hasFlag, type OptionName, options } from '../../src/base/config/options.ts';
-import { variableOf } from '../../src/base/config/variables.ts';
+import { defaultText, flagOf, hasFlag, namesOf, variableOf } from '../../src/base/config/option.ts';
 import { commands } from '../../src/cli/all-commands.ts';
+import { allOptions, type OptionName, optionNamesOf } from '../../src/cli/options.ts';
 import { type Command, commandsOf } from '../../src/clients/terminal/command.ts';
 import { headings } from '../../src/clients/terminal/headings.ts';
-import { scopes } from '../../src/server/options/site-settings.ts';
+import { byTopic } from '../../src/contracts/options/topics.ts';
 import { serverOptionNames } from '../../src/server/options/table.ts';
 import { markdownTable } from './table.ts';
 
@@ -20,31 +20,33 @@ export function printCommands(): string {
   return sections.join('\n\n');
 }
 
-function commandRow({ name, arguments: given, options: taken, text }: Command): readonly string[] {
+function commandRow({ name, arguments: given, options, text }: Command): readonly string[] {
+  const taken = optionNamesOf(options);
   const forms = given.map((each) => (each.optional ? `[${each.name}]` : `<${each.name}>`));
   const isServer = serverOptions.every((each) => taken.includes(each));
   const listed = isServer ? taken.filter((each) => !serverOptions.includes(each)) : taken;
-  const flags = listed.filter(hasFlag).map((each) => `\`${flagOf(each)}\``);
+  const flags = listed.filter((each) => hasFlag(allOptions[each])).map((each) => `\`${flagOf(allOptions, each)}\``);
   if (isServer) flags.push('and all [options of the server](options.md)');
   return [`\`${['copyset', name, ...forms].join(' ')}\``, text, flags.join(' ')];
 }
 
 export function printOptions(): string {
   const head = ['flag', 'environment', 'default', 'server', 'description'];
-  return [...byTopic(Object.keys(options) as OptionName[])]
+  return [...byTopic(allOptions, namesOf(allOptions))]
     .map(([topic, names]) => `## ${topic}\n\n${markdownTable(head, names.map(optionRow))}`)
     .join('\n\n');
 }
 
 function optionRow(name: OptionName): readonly string[] {
-  const { type, text } = options[name];
-  const flag = hasFlag(name) ? `\`${`${flagOf(name)} ${type.form}`.trim()}\`` : '';
-  const variable = variableOf(name);
+  const entry = allOptions[name];
+  const { type, text } = entry;
+  const flag = hasFlag(entry) ? `\`${`${flagOf(allOptions, name)} ${type.form}`.trim()}\`` : '';
+  const variable = variableOf(allOptions, name);
   return [
     flag,
     variable === undefined ? '' : `\`${variable}\``,
-    defaultText(name),
-    serverOptions.includes(name) ? scopes[name as keyof typeof scopes] : '',
+    defaultText(entry),
+    'scope' in entry ? entry.scope : '',
     text,
   ];
 }

@@ -5,12 +5,14 @@ import { CopysetError } from '../errors.ts';
 import { nearestName, seeChangelog } from '../text/spelling.ts';
 import { decodeTextFile } from '../text/text-file.ts';
 import { verifyChecksumLine } from './checksum-line.ts';
-import type { Option } from './option.ts';
-import { keyOf, type OptionName, options } from './options.ts';
+import { keyOf, type OptionTable } from './option.ts';
 import { type RowsType, readValue, type ValueType } from './value.ts';
 
 export type FileEntry = { readonly value: unknown; readonly line: number };
-export type ConfigFile = { readonly path: string; readonly entries: ReadonlyMap<OptionName, FileEntry> };
+export type ConfigFile<Name extends string = string> = {
+  readonly path: string;
+  readonly entries: ReadonlyMap<Name, FileEntry>;
+};
 
 const maxFileBytes = 2 ** 20;
 
@@ -18,16 +20,24 @@ const maxFileBytes = 2 ** 20;
  * Reads a YAML file whose keys are flag names without the leading dashes, for example `memory-bytes: 4GiB`. Only the
  * options in `names` are allowed.
  */
-export async function readConfigFile(path: string, names: readonly OptionName[]): Promise<ConfigFile> {
+export async function readConfigFile<Name extends string>(
+  table: OptionTable<NoInfer<Name>>,
+  path: string,
+  names: readonly Name[],
+): Promise<ConfigFile<Name>> {
   const text = decodeTextFile(await readBounded(path), path);
   verifyChecksumLine(text, path);
-  return parseConfig(text, { path, names });
+  return parseConfig(table, text, { path, names });
 }
 
-type Source = { readonly path: string; readonly names: readonly OptionName[] };
+type Source<Name> = { readonly path: string; readonly names: readonly Name[] };
 type Locator = { readonly path: string; lineOf(node: Node | undefined): number };
 
-export function parseConfig(text: string, { path, names }: Source): ConfigFile {
+export function parseConfig<Name extends string>(
+  table: OptionTable<NoInfer<Name>>,
+  text: string,
+  { path, names }: Source<Name>,
+): ConfigFile<Name> {
   const lines = new LineCounter();
   const document = parseDocument(text, {
     lineCounter: lines,
@@ -44,10 +54,10 @@ export function parseConfig(text: string, { path, names }: Source): ConfigFile {
   if (contents === null || isEmpty(contents)) return { path, entries: new Map() };
   if (!isMap<Node, Node | null>(contents))
     throw invalid(`${path} must contain keys with values, for example \`volumes: 4\``);
-  const known = new Map(names.map((name) => [keyOf(name), name]));
+  const known = new Map(names.map((name) => [keyOf(table, name), name]));
   const entries = [...fieldsOf(contents.items, [...known.keys()], locator)].map(([key, field]) => {
-    const name = known.get(key) as OptionName;
-    const value = readNode((options[name] as Option).type, field, locator);
+    const name = known.get(key) as Name;
+    const value = readNode(table[name].type, field, locator);
     return [name, { value, line: field.line }] as const;
   });
   return { path, entries: new Map(entries) };

@@ -1,15 +1,11 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { catalogUrl, domain } from '../../contracts/options/values.ts';
 import { KiB } from '../units.ts';
-import type { Option } from './option.ts';
-import { defaultText, flagOf, type OptionName, options } from './options.ts';
-import { resolveOptions } from './resolve.ts';
 import {
   address,
   anyText,
   bytes,
-  catalogUrl,
-  domain,
   duration,
   integer,
   list,
@@ -19,9 +15,6 @@ import {
   switchValue,
   type ValueType,
 } from './value.ts';
-import { variableOf } from './variables.ts';
-
-const names = Object.keys(options) as OptionName[];
 
 describe('values', () => {
   const rows: [string, ValueType<unknown>, string, unknown][] = [
@@ -91,39 +84,5 @@ describe('values', () => {
     expect(() => readValue(switchValue, 'x', 'copyset.yaml:3')).toThrow(
       'copyset.yaml:3 is "x"; expected true or false',
     );
-  });
-});
-
-describe('options', () => {
-  test.each(names)('%s has a valid default and a description', (name) => {
-    const { type, default: value, text }: Option = options[name];
-    if (value !== undefined) expect(type.read(defaultText(name))).toEqual(value);
-    expect(text).toMatch(/^[a-z].*[^.]$/);
-  });
-
-  test('option names become flags and environment variables', () => {
-    expect([flagOf('blockBytes'), variableOf('blockBytes')]).toEqual(['--block-bytes', 'COPYSET_BLOCK_BYTES']);
-    expect(flagOf('lostAfterMs')).toBe('--lost-after');
-  });
-
-  test('no two options share a variable', () => {
-    const variables = (Object.keys(options) as OptionName[]).flatMap((name) => variableOf(name) ?? []);
-    expect(variables).toEqual([...new Set(variables)]);
-  });
-
-  test('a flag wins over the environment, the environment over the default', () => {
-    const environment = { COPYSET_VOLUMES: '5', COPYSET_REPLICAS: '2' };
-    const values = resolveOptions(['volumes', 'replicas', 'dir', 'json'], { volumes: '6', json: true }, environment);
-    expect(values).toEqual({ volumes: 6, replicas: 2, dir: './copyset-data', json: true });
-    expect(Object.isFrozen(values)).toBe(true);
-  });
-
-  test('an option without value and default is undefined', () => {
-    expect(resolveOptions(['replicas'], {}, {})).toEqual({ replicas: undefined });
-  });
-
-  test('the error for an invalid value names the flag or variable', () => {
-    expect(() => resolveOptions(['volumes'], { volumes: 'x' }, {})).toThrow('--volumes is "x"; expected 0..256');
-    expect(() => resolveOptions(['volumes'], {}, { COPYSET_VOLUMES: '-1' })).toThrow('COPYSET_VOLUMES is "-1"');
   });
 });

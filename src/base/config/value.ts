@@ -1,10 +1,7 @@
-/** The types of option values: how each is read from text and printed. */
+/** The general types of option values: how each is read from text and printed. */
 
-import { accessKeyIdRules, isAccessKeyId, isSecretKey, secretKeyRules } from '../../contracts/s3/access-key-syntax.ts';
 import { CopysetError } from '../errors.ts';
 import { ipRange } from '../net/ip-range.ts';
-import { seeChangelog } from '../text/spelling.ts';
-import { printUrl } from '../text/without-passwords.ts';
 
 export type ValueType<T> = {
   /** The expected syntax as shown in help and error messages, such as `HOST:PORT`. Empty for a switch. */
@@ -74,30 +71,6 @@ export const address: ValueType<Address> = {
   print: printAddress,
 };
 
-export const domainPattern = /^[^/\s]+(?:\/[^/\s]+){4}$/;
-export const storageKindPattern = /^(?!any$)[a-z0-9-]{1,32}$/;
-
-/** The failure domains of a volume: five names, from the largest domain to the smallest. */
-export const domain: ValueType<string> = {
-  form: 'SITE/ZONE/RACK/NODE/DISK',
-  read: (text) => (domainPattern.test(text) ? text : undefined),
-  print: String,
-};
-
-/** The name of a node, which is also a level of failure domains. */
-export const nodeName: ValueType<string> = {
-  form: 'NAME',
-  read: (text) => (/^[A-Za-z0-9][\w.-]{0,62}$/.test(text) ? text : undefined),
-  print: String,
-};
-
-/** The kind of storage of a volume: `nvme`, `disk`, `hdfs`. */
-export const storageKind: ValueType<string> = {
-  form: 'KIND',
-  read: (text) => (storageKindPattern.test(text) ? text : undefined),
-  print: String,
-};
-
 /** An IP address, or a range such as `10.0.0.0/8`. */
 export const addressRange: ValueType<string> = {
   form: 'ADDRESS[/BITS]',
@@ -112,74 +85,6 @@ export const hostName: ValueType<string> = {
   print: String,
 };
 
-/** The name of an S3 region, such as `eu-central-1`. It need not be a region of AWS. */
-export const regionName: ValueType<string> = {
-  form: 'REGION',
-  read: (text) => (/^[A-Za-z0-9_-]{1,64}$/.test(text) ? text : undefined),
-  print: String,
-};
-
-export const accessKeyId: ValueType<string> = {
-  form: 'KEY_ID',
-  advice: `an id has ${accessKeyIdRules}`,
-  read: (text) => (isAccessKeyId(text) ? text : undefined),
-  print: String,
-};
-
-const host = String.raw`(\[[\da-fA-F.:]+\]|[^@/?#:,[\]]*)(:\d+)?`;
-// Harmless pattern: Its input is the operator's own setting.
-const databaseUrl = new RegExp(
-  String.raw`^(postgres(ql)?://([^/?#]*@)?|etcd://([^@/]*@)?)${host}(,${host})*(/[^@?#]*)?(\?.*)?$`,
-);
-
-/** The URL of the catalog's database. The user name and password are never printed. */
-export const catalogUrl: ValueType<string> = {
-  form: 'postgres://…|etcd://…|managed',
-  advice: seeChangelog,
-  read: (text) => (text === managedCatalog || databaseUrl.test(text) ? text : undefined),
-  print: (url) => printUrl(url),
-};
-
-/** The value of the option `catalog` for the etcd that the nodes run themselves. */
-export const managedCatalog = 'managed';
-
-export const arbiterUrl: ValueType<string> = {
-  ...catalogUrl,
-  form: 'postgres://…|etcd://…',
-  read: (text) => (databaseUrl.test(text) ? text : undefined),
-};
-
-const cacheUrl: ValueType<string> = {
-  form: 'redis://…|memcached://…',
-  read: (text) => (/^(rediss?|memcached):\/\/([^@/?]*@)?[^@/?]+\/?(\?.*)?$/.test(text) ? text : undefined),
-  print: printCacheUrl,
-};
-
-/** Comma-separated URLs. A URL can have several servers, which are comma-separated as well. */
-export const cacheUrls: ValueType<readonly string[]> = {
-  form: `${cacheUrl.form},...`,
-  read: (text) => {
-    const urls = splitList(text, /^[a-z]+:\/\//);
-    return urls.every((url) => cacheUrl.read(url) !== undefined) ? urls : undefined;
-  },
-  print: (urls) => urls.map(printCacheUrl).join(),
-  repeats: true,
-  rows: { main: 'url', fields: { url: cacheUrl }, of: (rows) => rows.map(({ url }) => url as string) },
-};
-
-/** Returns the URL without its user name, password and query parameters. */
-export function printCacheUrl(url: string): string {
-  return printUrl(url).replace(/\/?(\?.*)?$/s, '');
-}
-
-export const secretKey: ValueType<string> = {
-  form: '8..128 characters',
-  advice: `a secret has ${secretKeyRules}`,
-  read: (text) => (isSecretKey(text) ? text : undefined),
-  print: () => '(set)',
-  hidden: true,
-};
-
 export function printAddress({ host, port }: Address): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
@@ -191,12 +96,6 @@ export function integer(min: number, max: number): ValueType<number> {
     print: String,
   };
 }
-
-export const volumeWeight: ValueType<number> = {
-  form: '0.001..1000000',
-  read: (text) => (/^\d{1,7}(\.\d{1,9})?$/.test(text) ? within(Number(text), 0.001, 1_000_000) : undefined),
-  print: String,
-};
 
 export function bytes(min: number, max: number): ValueType<number> {
   return inUnits(byteUnits, { min, max }, decimalByteUnits);
@@ -293,7 +192,7 @@ function printInUnits(value: number, units: Units): string {
   return `${value / factor}${unit}`;
 }
 
-function within(value: number, min: number, max: number): number | undefined {
+export function within(value: number, min: number, max: number): number | undefined {
   return value >= min && value <= max ? value : undefined;
 }
 

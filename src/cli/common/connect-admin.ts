@@ -2,19 +2,19 @@
 
 import { readFileSync } from 'node:fs';
 import { isAbsolute } from 'node:path';
-import type { OptionName } from '../../base/config/options.ts';
 import { type Given, type Resolved, resolveOptions } from '../../base/config/resolve.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { decodeTextFile } from '../../base/text/text-file.ts';
 import { connectAdmin } from '../../clients/admin/client.ts';
 import type { Command, CommandContext } from '../../clients/terminal/command.ts';
+import { commonOptions } from '../../clients/terminal/options.ts';
 import type { Terminal } from '../../clients/terminal/terminal.ts';
 import { absoluteLocation, isUrl } from '../../contracts/storage/volume-location.ts';
 import { environmentKey } from './environment-key.ts';
 import { resumingJobs } from './resume-jobs.ts';
 
 type Connection = Pick<CommandContext, 'connect' | 'adminUrls'>;
-type Line = Resolved<OptionName> & { readonly given: Given };
+type Line = Resolved<typeof commonOptions> & { readonly given: Given };
 
 /**
  * The flags --dir and --config take precedence over COPYSET_ADMIN_URL, as they do over the variables of an endpoint.
@@ -34,7 +34,7 @@ export function adminConnection(command: Command, { values, origins, given }: Li
 
 /** Only the S3 commands have flags for the certificate. All others take it from the environment. */
 function clientCertificate(given: Given, { environment }: Terminal) {
-  const { clientCert, clientKey } = resolveOptions(['clientCert', 'clientKey'], given, environment);
+  const { clientCert, clientKey } = resolveOptions(commonOptions, ['clientCert', 'clientKey'], { given, environment });
   if (clientCert === undefined && clientKey === undefined) return undefined;
   if (clientCert === undefined || clientKey === undefined)
     throw new CopysetError('request.invalid', 'a client certificate needs both client-cert and client-key');

@@ -5,13 +5,12 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
-import type { OptionName } from '../../base/config/options.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { isLoopback } from '../../base/net/loopback.ts';
 import { systemRandom } from '../../base/random.ts';
 import { readTextFile } from '../../base/text/text-file.ts';
 import type { S3ClientOptions, S3Credentials } from '../../clients/s3/client.ts';
-import type { Call, CommandContext } from '../../clients/terminal/command.ts';
+import type { CommandContext, CommonCall } from '../../clients/terminal/command.ts';
 import { withExactKeys } from '../../clients/transfer/exact-keys.ts';
 import type { Connection } from '../../clients/transfer/transfer.ts';
 import type { StoreStatus } from '../../contracts/admin/contract.ts';
@@ -22,16 +21,8 @@ import { environmentKey, missingKeys, sharedKeys } from './environment-key.ts';
 import { fencesOf } from './lock-variables.ts';
 import { withHint } from './report-error.ts';
 
-export const endpointOptionNames = [
-  'endpoint',
-  'region',
-  'clientCert',
-  'clientKey',
-  'dir',
-  'config',
-  'json',
-] as const satisfies readonly OptionName[];
-export type EndpointCall = Pick<Call<(typeof endpointOptionNames)[number]>, 'options' | 'origins'>;
+export const endpointOptionNames = ['endpoint', 'region', 'clientCert', 'clientKey', 'dir', 'config', 'json'] as const;
+export type EndpointCall = Pick<CommonCall<(typeof endpointOptionNames)[number]>, 'options' | 'origins'>;
 
 export type ConnectionUse = {
   readonly maxConnections: number;

@@ -16,3 +16,9 @@ export function fencesOf({ COPYSET_LOCKS: locks = '' }: Environment): ReadonlyMa
   const held = locks.matchAll(/(?:^| )([^ /]+)\/(\S+)/g);
   return new Map(Array.from(held, ([, bucket = '', fence = '']) => [bucket, fence]));
 }
+
+/** The variables that `copyset lock` sets for its command are no options, and no misspellings of options. */
+export function withoutLockVariables(environment: Environment): Environment {
+  const { COPYSET_LOCK: _lock, COPYSET_LOCKS: _locks, COPYSET_LOCK_TOKEN: _token, ...others } = environment;
+  return others;
+}

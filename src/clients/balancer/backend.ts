@@ -1,8 +1,8 @@
 /** Says where a load balancer reaches this server. The server publishes that in the admin API. */
 import { hostname } from 'node:os';
-import { defaultBalancerWeight } from '../../base/config/balancer-options.ts';
 import { address } from '../../base/config/value.ts';
 import type { Backend } from '../../contracts/admin/site-status.ts';
+import { defaultBalancerWeight } from '../../contracts/options/values.ts';
 
 export type BackendSettings = {
   /** The host at which load balancers reach the server. It replaces a wildcard in its addresses. */

@@ -1,10 +1,12 @@
 /** The interface that each kind of load balancer implements, and the helpers that their configurations share. */
+
 import { isIPv6 } from 'node:net';
 import { resolve } from 'node:path';
-import type { Values } from '../../base/config/options.ts';
+import type { Values } from '../../base/config/option.ts';
 import type { Address } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
+import type { balancerOptions } from './options.ts';
 import type { Pool, PoolNode } from './pool.ts';
 
 export const settingNames = [
@@ -20,7 +22,7 @@ export const settingNames = [
   'routerId',
 ] as const;
 
-export type Settings = Values<(typeof settingNames)[number]>;
+export type Settings = Values<typeof balancerOptions, (typeof settingNames)[number]>;
 
 export type Balancer = {
   /** The systemd unit that runs it. */

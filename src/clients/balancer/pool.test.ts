@@ -6,6 +6,7 @@ import { settingNames } from './balancer.ts';
 import { haproxy } from './haproxy.ts';
 import { lvs } from './lvs.ts';
 import { nginx } from './nginx.ts';
+import { balancerOptions } from './options.ts';
 import { describePool, joinPools, poolOf } from './pool.ts';
 
 function node(number: number, changes: Partial<BalancedNode> = {}, backendChanges = {}) {
@@ -14,7 +15,7 @@ function node(number: number, changes: Partial<BalancedNode> = {}, backendChange
   return { name: `node${number}`, isLeaving: false, backend, ...changes } as const;
 }
 
-const settingsOf = (given: Record<string, string>) => resolveOptions(settingNames, given, {});
+const settingsOf = (given: Record<string, string>) => resolveOptions(balancerOptions, settingNames, { given });
 
 test('uses the nodes that are running, and drains those that are about to leave', async () => {
   const pool = await poolOf([node(1), node(2, { backend: undefined }), node(3, { isLeaving: true })]);

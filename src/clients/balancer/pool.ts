@@ -1,12 +1,12 @@
 /** Decides which nodes a load balancer uses. */
 
 import { lookup } from 'node:dns/promises';
-import { balancerWeight } from '../../base/config/balancer-options.ts';
-import { type Address, address as addressType, nodeName, readValue } from '../../base/config/value.ts';
+import { type Address, address as addressType, readValue } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { isLoopback } from '../../base/net/loopback.ts';
 import type { BalancedNode } from '../../contracts/admin/node-service.ts';
 import type { Backend } from '../../contracts/admin/site-status.ts';
+import { balancerWeight, nodeName } from '../../contracts/options/values.ts';
 
 export type PoolNode = {
   readonly name: string;

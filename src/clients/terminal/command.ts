@@ -1,10 +1,11 @@
 /** The definition of a command. The help text and the command reference are generated from it. */
 
-import type { OptionName, Values } from '../../base/config/options.ts';
-import type { Defaults, Origins } from '../../base/config/resolve.ts';
+import type { Values } from '../../base/config/option.ts';
+import type { Origins } from '../../base/config/resolve.ts';
 import type { AdminService } from '../../contracts/admin/contract.ts';
 import type { S3Credentials } from '../s3/client.ts';
 import type { CommandName } from './headings.ts';
+import type { commonOptions } from './options.ts';
 import type { Output } from './print.ts';
 import type { Terminal } from './terminal.ts';
 
@@ -37,13 +38,18 @@ export type CommandContext = {
   readonly confirm: (preview: string) => Promise<boolean>;
 };
 
-export type Call<Name extends OptionName> = {
+export type CallOf<Table, Name extends keyof Table> = {
   readonly args: readonly string[];
-  readonly options: Values<Name>;
+  readonly options: Values<Table, Name>;
   readonly origins: Origins<Name>;
 };
 
-export type Command<Name extends OptionName = OptionName> = {
+type CommonTable = typeof commonOptions;
+
+/** A call, for code that needs only the options that several kinds of commands have. */
+export type CommonCall<Name extends keyof CommonTable = keyof CommonTable> = CallOf<CommonTable, Name>;
+
+type Definition<Name, Call, Defaults> = {
   /** The words that select the command, such as `volume drain`. */
   readonly name: CommandName;
   readonly text: string;
@@ -58,26 +64,34 @@ export type Command<Name extends OptionName = OptionName> = {
   /** Default values that override those in the option table. */
   readonly defaults?: Defaults;
   /** For a command that deletes: what it asks on a terminal, or false if this call needs no question. */
-  question?(this: void, call: Call<Name>): string | false;
+  question?(this: void, call: Call): string | false;
   /** Whether this call first finds out what would be lost, and then asks through `confirm`. Others ask at the start. */
-  previews?(this: void, call: Call<Name>): boolean;
+  previews?(this: void, call: Call): boolean;
   /** Yields what the call may delete. If that changes while the question is open, the command ends without a change. */
-  atStake?(this: void, call: Call<Name>, context: CommandContext): AsyncIterable<unknown>;
+  atStake?(this: void, call: Call, context: CommandContext): AsyncIterable<unknown>;
   /** Whether the command deletes long after the answer, and therefore needs `isConfirmed`. */
   readonly deletesLate?: boolean;
-  run(call: Call<Name>, context: CommandContext): Promise<ExitCode>;
+  run(call: Call, context: CommandContext): Promise<ExitCode>;
 };
 
+/** A command as the program sees it, whatever table it was typed against. */
+export type Command = Definition<string, CommonCall, Readonly<Record<string, unknown>>>;
+
 /**
- * Infers the option names, so that the values have precise types. A command with `--dir` also gets `--config`, and
- * `--admin-url` unless it is configured like a server. A command with a question gets `--yes`.
+ * Returns `defineCommand` for a table of options. It infers the option names, so that the values have precise types. A
+ * command with `--dir` also gets `--config`, and `--admin-url` unless it is configured like a server. A command with a
+ * question gets `--yes`.
  */
-export function defineCommand<const Name extends OptionName>(command: Command<Name>): Command {
-  const names: OptionName[] = [...command.options];
-  if (command.question !== undefined && !names.includes('yes')) names.unshift('yes');
-  const implied: readonly OptionName[] = command.inFile === undefined ? ['config', 'adminUrl'] : ['config'];
-  const missing = implied.filter((name) => !names.includes(name));
-  return { ...command, options: names.flatMap((name) => (name === 'dir' ? [name, ...missing] : name)) };
+export function commandDefiner<Table extends CommonTable>() {
+  return <const Name extends keyof Table & string>(
+    command: Definition<Name, CallOf<Table, Name>, Partial<Values<Table>>>,
+  ): Command => {
+    const names: string[] = [...command.options];
+    if (command.question !== undefined && !names.includes('yes')) names.unshift('yes');
+    const implied = command.inFile === undefined ? ['config', 'adminUrl'] : ['config'];
+    const missing = implied.filter((name) => !names.includes(name));
+    return { ...command, options: names.flatMap((name) => (name === 'dir' ? [name, ...missing] : name)) } as Command;
+  };
 }
 
 /** Returns the commands whose names begin with this word. */

@@ -4,10 +4,10 @@
  */
 
 import * as v from 'valibot';
-import { domainPattern, storageKindPattern } from '../../base/config/value.ts';
 import { lowestBandwidth } from '../../base/teams/team.ts';
 import { hasPassword } from '../../base/text/without-passwords.ts';
 import { namespacePattern } from '../hub/namespaces.ts';
+import { domainPattern, storageKindPattern } from '../storage/volume-location.ts';
 import type { AdminService } from './contract.ts';
 import { maxPageVersions } from './locality-service.ts';
 

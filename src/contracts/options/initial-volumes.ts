@@ -1,15 +1,8 @@
 /** The `volumes` option: how many volumes to create in the data directory, or a list of paths. */
 
-import {
-  domain,
-  integer,
-  path,
-  splitList,
-  storageKind,
-  type ValueType,
-  volumeWeight as weight,
-} from '../../base/config/value.ts';
+import { integer, path, splitList, type ValueType } from '../../base/config/value.ts';
 import { absoluteLocation, isUrl } from '../storage/volume-location.ts';
+import { domain, storageKind, volumeWeight as weight } from './values.ts';
 
 /**
  * A volume to create. `path` is a directory on its own disk, or a URL. The other fields mean the same as the flags of

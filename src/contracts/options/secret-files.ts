@@ -1,10 +1,11 @@
 /** Reads the files in which an operator keeps secrets. */
 
-import { readValue, secretKey } from '../../base/config/value.ts';
+import { readValue } from '../../base/config/value.ts';
 import { isDamagedKey } from '../../base/encryption/checked-text.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { readTextFile } from '../../base/text/text-file.ts';
 import type { RootKey } from '../admin/root-key-file.ts';
+import { secretKey } from './values.ts';
 
 /** Reads a secret key from a file, without the trailing newline that editors and secret stores add. */
 export async function readSecret(path: string): Promise<string> {

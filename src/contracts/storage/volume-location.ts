@@ -50,3 +50,6 @@ export function engineCopiesOf(location: string): number {
     `${name}=${given} in ${location}: write how many copies the storage engine keeps, from 1 to ${maxEngineCopies}`,
   );
 }
+
+export const domainPattern = /^[^/\s]+(?:\/[^/\s]+){4}$/;
+export const storageKindPattern = /^(?!any$)[a-z0-9-]{1,32}$/;

@@ -2,13 +2,13 @@
 
 import { asBuffer } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
-import { eventOptions, type WebhookSpec } from '../../base/config/event-options.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
 import { readSecret } from '../../contracts/options/secret-files.ts';
 import type { Feature, Host } from '../../store/admin/feature.ts';
 import { ensureSecretFile, secretPath } from '../../store/startup/secret-files.ts';
 import { Notifier } from './notifier.ts';
+import { eventOptions, type WebhookSpec } from './options.ts';
 
 export type EventSettings = {
   /** Where buckets may send events, the directory with the secrets, and how many events may wait for each. */

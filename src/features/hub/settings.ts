@@ -6,7 +6,7 @@ export type HubSettings = {
   /** Whether the Hub API is served, and for which buckets. By default it is on for all. */
   readonly hubApi?: 'on' | 'off' | undefined;
   readonly hubApiBuckets?: readonly string[] | undefined;
-  /** The hub that `hubBucket` mirrors. config/hub-options.ts explains these options. */
+  /** The hub that `hubBucket` mirrors. options.ts explains these options. */
   readonly hubUpstream?: string | undefined;
   readonly hubTokenFile?: string | undefined;
   readonly hubTokenNamespaces?: readonly string[] | undefined;

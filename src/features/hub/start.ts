@@ -2,7 +2,6 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
-import { hubOptions } from '../../base/config/hub-options.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
 import { checkBucketName } from '../../contracts/s3/names.ts';
@@ -13,6 +12,7 @@ import type { ObjectStore } from '../../store/object/store.ts';
 import { mirrorMetrics } from './mirror/metrics.ts';
 import type { Mirror } from './mirror/mirror.ts';
 import { mirrorWarnings, tokenWarnings, upstreamWarnings } from './mirror/warnings.ts';
+import { hubOptions } from './options.ts';
 import { type HubSettings, hubBucketsOf, readHubToken } from './settings.ts';
 
 /** The S3 API serves the requests of the Hub API, and needs the mirror for them. */

@@ -7,7 +7,7 @@
 import type { Forward } from '../../api/s3/forwarded-request.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
-import { type Address, managedCatalog } from '../../base/config/value.ts';
+import type { Address } from '../../base/config/value.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BackgroundJob, JobRunner } from '../../base/jobs/runner.ts';
 import { isWildcard, ownHost } from '../../base/net/own-address.ts';
@@ -15,6 +15,7 @@ import { dayMs, GiB, hourMs, KiB, MiB } from '../../base/units.ts';
 import type { ConflictService } from '../../contracts/admin/conflict-service.ts';
 import type { GroupService } from '../../contracts/admin/group-service.ts';
 import type { ReplicationService } from '../../contracts/admin/replication-service.ts';
+import { managedCatalog } from '../../contracts/options/values.ts';
 import type { Feature, Host } from '../../store/admin/feature.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplicated, isWriter } from '../../store/catalog/replicated.ts';

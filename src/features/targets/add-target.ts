@@ -1,11 +1,11 @@
 /** Checks a target that is new or comes from another site, and stores a new one. */
 import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import { withoutLinks } from '../../contracts/options/real-path.ts';
-import { refuseUnexpandedPath } from '../../contracts/options/unexpanded.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
 import type { NewTarget } from '../../contracts/admin/target-service.ts';
+import { withoutLinks } from '../../contracts/options/real-path.ts';
+import { refuseUnexpandedPath } from '../../contracts/options/unexpanded.ts';
 import { checkKey } from '../../contracts/s3/names.ts';
 import { newId } from '../../contracts/storage/ids.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';

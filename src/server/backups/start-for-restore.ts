@@ -4,8 +4,7 @@
  * cache tiers and no schedule, and does not start at all if a volume or the catalog belongs to another store.
  */
 import { join } from 'node:path';
-import { type Defaults, resolveOptions } from '../../base/config/resolve.ts';
-import { serverOptionNames } from '../options/table.ts';
+import { resolveOptions } from '../../base/config/resolve.ts';
 import type { SnapshotChoice } from '../../contracts/admin/backup-service.ts';
 import { type Location, readRepository } from '../../features/backup/service/repositories.ts';
 import { hasData } from '../../features/backup/service/restore-store.ts';
@@ -14,6 +13,7 @@ import type { AccessKey } from '../../store/access/credentials.ts';
 import { refuseOtherStores } from '../../store/offline/check-store.ts';
 import { makeDirectoryFor, refuseOtherFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { replacePrivateFile } from '../../store/startup/secret-files.ts';
+import { type ServerValues, serverOptionNames, serverTable } from '../options/table.ts';
 import type { RunningServer } from '../running-server.ts';
 import { serverOptions } from '../server-options.ts';
 import { startServer } from '../start.ts';
@@ -22,13 +22,16 @@ import { startServer } from '../start.ts';
 type Started = { readonly server: RunningServer; readonly keyFlags: readonly string[] };
 
 /** No volume is given up during a restore. */
-const forRestore: Defaults = { listen: { host: '127.0.0.1', port: 0 }, threads: 0, lostAfterMs: 600_000 };
+const forRestore: Partial<ServerValues> = { listen: { host: '127.0.0.1', port: 0 }, threads: 0, lostAfterMs: 600_000 };
 
 /** Nothing is created if the URL, the key or the choice of the snapshot is wrong. */
-export async function startForRestore(request: Location & SnapshotChoice, values: Defaults): Promise<Started> {
+export async function startForRestore(
+  request: Location & SnapshotChoice,
+  values: Partial<ServerValues>,
+): Promise<Started> {
   const { snapshot } = await readRepository(request, (repository) => chooseSnapshot(repository, request, {}));
   const defaults = { ...values, ...forRestore };
-  const options = await serverOptions(resolveOptions(serverOptionNames, {}, {}, { defaults }));
+  const options = await serverOptions(resolveOptions(serverTable, serverOptionNames, { defaults }));
   await refuseOtherFileOwner(options.directory);
   await refuseOtherStores(options, snapshot.storeId, hasData);
   const { account } = snapshot;

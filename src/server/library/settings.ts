@@ -1,13 +1,12 @@
 /** Checks the settings that a program passes to `startServer`, and completes them from the option table. */
 
 import type { Option } from '../../base/config/option.ts';
-import { options } from '../../base/config/options.ts';
-import { type Defaults, resolveOptions } from '../../base/config/resolve.ts';
+import { resolveOptions } from '../../base/config/resolve.ts';
 import { address, readValue, type ValueType } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { nearestName, seeChangelog } from '../../base/text/spelling.ts';
 import { MiB } from '../../base/units.ts';
-import { type ServerValues, serverOptionNames } from '../options/table.ts';
+import { type ServerValues, serverOptionNames, serverTable } from '../options/table.ts';
 
 type SettingName = Exclude<keyof ServerValues, 'dir'>;
 
@@ -26,12 +25,12 @@ const settingNames = serverOptionNames.filter((name) => name !== 'dir');
  * Where a store in a test differs from the option table. It starts quickly, runs beside many others, and does not wait
  * long for a download that the test has abandoned.
  */
-const testDefaults: Defaults = { volumes: 1, threads: 0, memoryBytes: 256 * MiB, drainTimeoutMs: 1_000 };
+const testDefaults: Partial<ServerValues> = { volumes: 1, threads: 0, memoryBytes: 256 * MiB, drainTimeoutMs: 1_000 };
 
 /** Every listener gets a free port, whatever its default in the option table is. */
-const freePorts: Defaults = Object.fromEntries(
+const freePorts: Partial<ServerValues> = Object.fromEntries(
   settingNames
-    .filter((name) => options[name].type === address && options[name].default !== undefined)
+    .filter((name) => serverTable[name].type === address && serverTable[name].default !== undefined)
     .map((name) => [name, { host: '127.0.0.1', port: 0 }]),
 );
 
@@ -40,8 +39,8 @@ export function resolveSettings(settings: StoreSettings): Omit<ServerValues, 'di
   const given = Object.entries(settings)
     .filter(([, value]) => value !== undefined)
     .map(([name, value]) => [name, readSetting(name, value)]);
-  const defaults: Defaults = { ...freePorts, ...testDefaults, ...Object.fromEntries(given) };
-  return resolveOptions(settingNames, {}, {}, { defaults });
+  const defaults: Partial<ServerValues> = { ...freePorts, ...testDefaults, ...Object.fromEntries(given) };
+  return resolveOptions(serverTable, settingNames, { defaults });
 }
 
 function readSetting(name: string, value: unknown): unknown {
@@ -53,7 +52,7 @@ function readSetting(name: string, value: unknown): unknown {
       `unknown option ${name}${near ? `; did you mean ${near}?` : '.'} ${seeChangelog}`,
     );
   }
-  const { type }: Option = options[known];
+  const { type }: Option = serverTable[known];
   if (typeof value === 'string') return readValue(type, value, name);
   // The option table can only check text. The value itself is returned, because printing leaves out passwords.
   readValue(type, printValue(type, value), name);

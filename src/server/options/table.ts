@@ -1,103 +1,38 @@
-/** The entries of the option table that configure a server. `dev`, `serve` and `startServer` accept all of them. */
-import type { OptionName, Values } from '../../base/config/options.ts';
+/**
+ * Assembles the options of a server, each of which is declared beside its subject. `dev`, `serve` and `startServer`
+ * accept all of them. The everyday commands load this file, so it and those declarations import no other code of the
+ * server.
+ */
 
-export const serverOptionNames = [
-  'dir',
-  'catalog',
-  'nodeName',
-  'zone',
-  'rack',
-  'machine',
-  'nodeListen',
-  'nodeAddress',
-  'nodePeers',
-  'siteKey',
-  'firstRootAccessKeyId',
-  'firstRootSecretKey',
-  'encryptBlocks',
-  'siteListen',
-  'siteAddress',
-  'arbiter',
-  'maxLogChanges',
-  'maxLogBytes',
-  'keepTombstonesMs',
-  'undoWindowMs',
-  'massDeletePercent',
-  'siteVerifyPeriodMs',
-  'differences',
-  'cache',
-  'listen',
-  'threads',
-  'verifyReads',
-  'readAhead',
-  'adminListen',
-  'console',
-  'consoleUrl',
-  's3Url',
-  'oidcIssuer',
-  'oidcClientId',
-  'oidcClientSecretFile',
-  'oidcScopes',
-  'oidcCa',
-  'kubernetesAccessDir',
-  'kubernetesUrl',
-  'metricsListen',
-  'hostDomains',
-  'trustedProxies',
-  'balancerWeight',
-  'balancerHost',
-  'region',
-  'signatureV2',
-  'tls',
-  'tlsNames',
-  'tlsCert',
-  'tlsKey',
-  'tlsClientCa',
-  'adminTlsCert',
-  'adminTlsKey',
-  'allowedDirectories',
-  'volumes',
-  'replicas',
-  'buckets',
-  'blockBytes',
-  'memoryBytes',
-  'scrubPeriodMs',
-  'collectPeriodMs',
-  'catalogCopyPeriodMs',
-  'keepDeletedMs',
-  'lostAfterMs',
-  'warnAfterMs',
-  'autoDrain',
-  'nodeLostAfterMs',
-  'repairRate',
-  'masterKeyFile',
-  'kmsUrl',
-  'kmsTokenFile',
-  'backupUrl',
-  'backupKeyFile',
-  'backupExclude',
-  'backupSchedule',
-  'backupKeepAllMs',
-  'backupKeepDaily',
-  'backupKeepWeekly',
-  'drillSchedule',
-  'webhooks',
-  'webhookSecrets',
-  'maxWaitingEvents',
-  'hubUpstream',
-  'hubTokenFile',
-  'hubTokenNamespaces',
-  'hubApi',
-  'hubApiBuckets',
-  'hubBucket',
-  'hubRepositories',
-  'hubRefreshMs',
-  'drainTimeoutMs',
-  'rootAccessKeyId',
-  'rootSecretKey',
-  'rootSecretKeyFile',
-  'logLevel',
-  'auditWrites',
-] as const satisfies readonly OptionName[];
+import { adminOptions } from '../../api/admin/options.ts';
+import { openidOptions } from '../../api/openid/options.ts';
+import { s3ApiOptions } from '../../api/s3/options.ts';
+import type { Values } from '../../base/config/option.ts';
+import { namesOf } from '../../base/config/option.ts';
+import { byTopic } from '../../contracts/options/topics.ts';
+import { backupOptions } from '../../features/backup/options.ts';
+import { edgeOptions } from '../../features/edge/options.ts';
+import { eventOptions } from '../../features/events/options.ts';
+import { hubOptions } from '../../features/hub/options.ts';
+import { siteOptions } from '../../features/sites/options.ts';
+import { storeOptions } from '../../store/startup/options.ts';
+import { processOptions } from './options.ts';
 
-export type ServerValues = Values<(typeof serverOptionNames)[number]>;
+export const serverTable = {
+  ...s3ApiOptions,
+  ...adminOptions,
+  ...storeOptions,
+  ...openidOptions,
+  ...siteOptions,
+  ...backupOptions,
+  ...eventOptions,
+  ...hubOptions,
+  ...processOptions,
+};
+
+/** An edge has options of its own, and some of those of a server. */
+export const edgeTable = { ...serverTable, ...edgeOptions };
+
+export type ServerValues = Values<typeof serverTable>;
+
+export const serverOptionNames = [...byTopic(serverTable, namesOf(serverTable)).values()].flat();

@@ -11,13 +11,20 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
-import { refuseUnexpandedSecret } from '../../contracts/options/unexpanded.ts';
 import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
+import { refuseUnexpandedSecret } from '../../contracts/options/unexpanded.ts';
 import { parseKeyPolicy } from '../../contracts/policy/policy.ts';
 import { isPlaceholder } from '../../contracts/s3/access-key-syntax.ts';
-import { type AccessKeyRecord, accessKeyCodec, accessKeyRange, changeAccessKey, isRefused, listAccessKeys } from '../catalog/access-keys.ts';
+import {
+  type AccessKeyRecord,
+  accessKeyCodec,
+  accessKeyRange,
+  changeAccessKey,
+  isRefused,
+  listAccessKeys,
+} from '../catalog/access-keys.ts';
 import type { RecordCodec } from '../catalog/codec.ts';
 import { allAttachments, allEdges, attachmentCodec, edgeCodec } from '../catalog/records/attachment.ts';
 import { type DataKeyRecord, dataKeyCodec, dataKeyKey, type Replacement } from '../catalog/records/data-key.ts';

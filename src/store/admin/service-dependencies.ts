@@ -8,8 +8,8 @@ import type { ServingState, StoreStatus } from '../../contracts/admin/contract.t
 import type { Observations } from '../../contracts/admin/early-warnings.ts';
 import type { GroupStatus } from '../../contracts/admin/group-service.ts';
 import type { TeamUsage } from '../../contracts/admin/teams.ts';
+import type { ComparedSettings } from '../../contracts/options/scope.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
-import type { ComparedSettings } from '../../server/options/site-settings.ts';
 import type { AccessKey, Account } from '../access/credentials.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
 import type { SiteNode } from '../catalog/records/site.ts';

@@ -1,6 +1,7 @@
 /** Lets a node keep what it got from `node init` or `node join` after its catalog has moved to an external database. */
-import { type Address, managedCatalog } from '../../base/config/value.ts';
+import type { Address } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { managedCatalog } from '../../contracts/options/values.ts';
 import type { NodeOptions } from '../cluster/open-node.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
 import { loadRootKey, readRootKey } from '../startup/directory/root-key.ts';

@@ -10,10 +10,10 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
-import { managedCatalog } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobProgress } from '../../base/jobs/job-progress.ts';
 import { type JobControl, Jobs } from '../../base/jobs/jobs.ts';
+import { managedCatalog } from '../../contracts/options/values.ts';
 import { readSiteState } from '../catalog/nodes.ts';
 import { storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { readRecord } from '../catalog/stored.ts';

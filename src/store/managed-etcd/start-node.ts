@@ -6,19 +6,18 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
-import { nodeConfigName } from '../../base/config/node-file.ts';
-import { managedCatalog } from '../../base/config/value.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { keyOfDirectory } from '../../contracts/admin/root-key-file.ts';
+import { nodeConfigName } from '../../contracts/options/shared.ts';
 import { refuseUnexpandedSiteKey } from '../../contracts/options/unexpanded.ts';
-import type { InheritedValues } from '../../server/options/site-settings.ts';
+import { managedCatalog } from '../../contracts/options/values.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { ensureSecretFile } from '../startup/secret-files.ts';
 import { readSiteFile } from '../startup/site/site-file.ts';
 import { loadSiteKey } from '../startup/site/site-key.ts';
-import { answerApplicants } from './admission/admit-nodes.ts';
+import { answerApplicants, type Inherited } from './admission/admit-nodes.ts';
 import { inspectDirectory } from './admission/check-machine.ts';
 import { answerPeers, findSite, type Search } from './admission/find-site.ts';
 import type { InitOptions } from './admission/init-site.ts';
@@ -109,21 +108,20 @@ async function joinPeers(search: Search, call: CallOptions): Promise<boolean> {
   }
 }
 
-type NodeStart = ManagedNodeOptions & {
-  /** By default, the key in the data directory. */
-  readonly rootKey?: AccessKey | undefined;
-  /** What a joining node inherits from this one. */
-  readonly siteSettings?: InheritedValues;
-  readonly peerSettings?: PeerSettings | undefined;
-  readonly siteTls?: SiteTls | undefined;
-  /** Reads the copies of the catalog, from which a recovery can continue. */
-  readonly withNewestCopy: CopyReader<{ readonly rootSecret: string }>;
-};
+type NodeStart = ManagedNodeOptions &
+  Inherited & {
+    /** By default, the key in the data directory. */
+    readonly rootKey?: AccessKey | undefined;
+    readonly peerSettings?: PeerSettings | undefined;
+    readonly siteTls?: SiteTls | undefined;
+    /** Reads the copies of the catalog, from which a recovery can continue. */
+    readonly withNewestCopy: CopyReader<{ readonly rootSecret: string }>;
+  };
 
 /** Does not wait for a quorum. Close `stack` after the store has stopped. */
 export async function startManagedNode(stack: AsyncDisposableStack, options: NodeStart): Promise<ManagedNode> {
   const node = await openManagedNode(stack, options);
-  answerApplicants(node, options.siteSettings);
+  answerApplicants(node, options);
   answerPeers(node);
   const fencing = findMovedNodes(node).then(() => startFencing(node));
   answerRecoveries({ node, withCopy: copyReader(options), onFounded: async () => (await fencing).wake() });

@@ -2,23 +2,21 @@
  * Finds out in which state a catalog is, for `copyset catalog recover`. It asks the server first, and then looks where
  * the catalog is kept. It takes no lock, so it also works beside a server that is waiting for its catalog.
  */
-
 import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { deadline, systemClock } from '../../base/clock.ts';
-import { managedCatalog } from '../../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { VerifyScope } from '../../contracts/admin/catalog-service.ts';
 import type { AdminService, Finding, StoreStatus } from '../../contracts/admin/contract.ts';
 import { countDevNodes, devNodeDirectory, devSiteOf } from '../../contracts/admin/dev-site.ts';
 import { issueCodes } from '../../contracts/admin/issue-codes.ts';
+import { managedCatalog } from '../../contracts/options/values.ts';
 import { firstCheckedLevel } from '../../contracts/storage/format-level.ts';
 import { isUrl } from '../../contracts/storage/volume-location.ts';
 import { uncheckedError } from '../kv/checksum.ts';
 import { verifyCatalogFile } from '../kv/sqlite/snapshots.ts';
 import { surveySite } from '../managed-etcd/recovery/recover-site.ts';
-import type { JournalLoss } from '../startup/catalog/accepted-loss.ts';
-import { findJournalLoss, hasAcceptance, readStore } from '../startup/catalog/accepted-loss.ts';
+import { findJournalLoss, hasAcceptance, type JournalLoss, readStore } from '../startup/catalog/accepted-loss.ts';
 import { socketScheme, withoutSecrets } from '../startup/catalog/catalog-url.ts';
 import { databasePath } from '../startup/catalog/database.ts';
 import { canRebuild } from '../startup/catalog/offline-catalog.ts';

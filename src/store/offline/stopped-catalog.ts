@@ -6,10 +6,10 @@
 import { existsSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { managedCatalog } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobProgress } from '../../base/jobs/job-progress.ts';
 import { keyOfDirectory } from '../../contracts/admin/root-key-file.ts';
+import { managedCatalog } from '../../contracts/options/values.ts';
 import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import type { Put } from '../kv/kv.ts';

@@ -6,7 +6,6 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { steadyClock, systemClock } from '../../base/clock.ts';
-import type { InitialVolumes } from '../../base/config/initial-volumes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
@@ -17,6 +16,7 @@ import { identifyHolder } from '../../base/os/lock-holder.ts';
 import { systemRandom } from '../../base/random.ts';
 import { countDevNodes, countDevSites } from '../../contracts/admin/dev-site.ts';
 import { isEdgeDirectory } from '../../contracts/admin/edge-directory.ts';
+import type { InitialVolumes } from '../../contracts/options/initial-volumes.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { NodeOptions, NodeSettings } from '../cluster/open-node.ts';

@@ -4,10 +4,10 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { pathsOf } from '../../base/config/initial-volumes.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { AuditLog } from '../../base/observe/audit.ts';
 import type { AdminService } from '../../contracts/admin/contract.ts';
+import { pathsOf } from '../../contracts/options/initial-volumes.ts';
 import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { ServerAccount } from '../access/credentials.ts';
 import { createAdminService } from '../admin/admin-service.ts';

@@ -2,9 +2,9 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
-import { placesOf } from '../../base/config/initial-volumes.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
 import { systemRandom } from '../../base/random.ts';
+import { placesOf } from '../../contracts/options/initial-volumes.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
 import { MemoryCache } from '../cache/memory-cache.ts';
 import { continueStamps } from '../catalog/stamps.ts';

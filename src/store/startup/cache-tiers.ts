@@ -3,15 +3,7 @@ import { createSecureContext } from 'node:tls';
 import { utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { BoundedMap } from '../../base/collections/bounded-map.ts';
-import {
-  type Address,
-  address,
-  bytes,
-  duration,
-  printCacheUrl,
-  readValue,
-  type ValueType,
-} from '../../base/config/value.ts';
+import { type Address, address, bytes, duration, readValue, type ValueType } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { readAuthorities } from '../../base/net/authorities-file.ts';
 import type { Log } from '../../base/observe/log.ts';
@@ -22,6 +14,7 @@ import { CacheTier } from '../cache/cache-tier.ts';
 import { MemcachedServers } from '../cache/memcached/memcached-servers.ts';
 import { RedisServers, type RedisServersOptions } from '../cache/redis/redis-servers.ts';
 import type { CountRead } from '../object/content/cached-blocks.ts';
+import { printCacheUrl } from './options.ts';
 
 type TierContext = {
   readonly clock: Clock;

@@ -3,8 +3,8 @@
  * overdue. The audit lists all old objects, and reads each of their contents.
  */
 import { mapBounded } from '../../../src/base/async/promises.ts';
-import { managedCatalog } from '../../../src/base/config/value.ts';
 import { pick, type Random } from '../../../src/base/random.ts';
+import { managedCatalog } from '../../../src/contracts/options/values.ts';
 import { until } from '../../support/until.ts';
 import { systemDisk } from '../backends/backend.ts';
 import { command, eventually, readyNode } from '../checks/deferred.ts';

@@ -1,4 +1,5 @@
 /** `copyset balancer` for one server that uses TLS, and what it does when a configuration would not work. */
+
 import { mkdtemp, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,6 +12,7 @@ import { type Balancer, settingNames } from '../../../src/clients/balancer/balan
 import { install } from '../../../src/clients/balancer/install.ts';
 import { lvs } from '../../../src/clients/balancer/lvs.ts';
 import { nginx } from '../../../src/clients/balancer/nginx.ts';
+import { balancerOptions } from '../../../src/clients/balancer/options.ts';
 import type { PoolNode } from '../../../src/clients/balancer/pool.ts';
 import { watch } from '../../../src/clients/balancer/watch.ts';
 import { freePort } from '../../../tools/engines/child.ts';
@@ -81,7 +83,7 @@ describe.skipIf(missing)(`copyset balancer${missing ? `, skipped: ${missing}` : 
   const addressOfStore = () => ({ host: '127.0.0.1', port: Number(new URL(dev.ready.endpoint).port) });
   const targetOf = (balancer: Balancer, name: string, given = {}) => {
     const trust = { nodeCertName: 'localhost', nodeCa: path('cert.pem') };
-    const settings = resolveOptions(settingNames, { ...trust, ...given }, {});
+    const settings = resolveOptions(balancerOptions, settingNames, { given: { ...trust, ...given } });
     return { balancer, settings, file: path(name), reload: 'true' };
   };
   const poolWith = (changes: Partial<PoolNode> = {}) => {

@@ -1,4 +1,5 @@
 /** `copyset balancer haproxy --second-site`: which sites it accepts, and where HAProxy then sends a request. */
+
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer } from 'node:http';
@@ -10,6 +11,7 @@ import { resolveOptions } from '../../../src/base/config/resolve.ts';
 import { silentLog } from '../../../src/base/observe/log.ts';
 import { settingNames } from '../../../src/clients/balancer/balancer.ts';
 import { haproxy } from '../../../src/clients/balancer/haproxy.ts';
+import { balancerOptions } from '../../../src/clients/balancer/options.ts';
 import { joinPools, poolOf } from '../../../src/clients/balancer/pool.ts';
 import { StoreReadiness, serveObservability } from '../../../src/server/monitoring/serve-observability.ts';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
@@ -53,7 +55,9 @@ describe.skipIf(missing)(`HAProxy in front of two sites${missing ? `, skipped: $
     onTestFinished(() => rm(folder, { recursive: true }));
     const [east, west] = [await startNamedSite('east'), await startNamedSite('west')];
     const write = async (balancerListen: string) => {
-      const settings = resolveOptions(settingNames, { balancerListen, secondSite: 'https://west:9003' }, {});
+      const settings = resolveOptions(balancerOptions, settingNames, {
+        given: { balancerListen, secondSite: 'https://west:9003' },
+      });
       return haproxy.render(joinPools(east.pool, west.pool), settings);
     };
     east.isActive = true;

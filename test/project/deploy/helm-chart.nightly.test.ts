@@ -3,6 +3,7 @@
  *
  * @module-tag release
  */
+
 import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -10,9 +11,9 @@ import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
 import { version } from '../../../deploy/release/files.ts';
-import { options } from '../../../src/base/config/options.ts';
 import { GiB } from '../../../src/base/units.ts';
 import * as memory from '../../../src/contracts/storage/memory-needs.ts';
+import { serverTable } from '../../../src/server/options/table.ts';
 import { defaultQuotaBytes } from '../../../src/store/managed-etcd/etcd-process.ts';
 import { pythonTool, run } from '../../api/s3/stock-clients/python-tool.ts';
 import { describeClient, output } from '../../api/s3/stock-clients/support/presence.ts';
@@ -102,7 +103,7 @@ describeClient('Helm', programs, ({ bin }) => {
     const { template, volumeClaimTemplates } = (await byKind(...values)).StatefulSet.spec;
     const objects = 10_000_000;
     const needed = memory.neededBytes({
-      budgetBytes: options.memoryBytes.default,
+      budgetBytes: serverTable.memoryBytes.default,
       threads: memory.maxDefaultThreads,
       indexBytes: objects * memory.indexBytesPerBlock,
       etcdBytes: objects * etcdBytesPerObject,

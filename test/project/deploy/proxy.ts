@@ -1,4 +1,5 @@
 /** nginx or HAProxy with the configuration of `copyset balancer`, in front of these servers. */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, writeFile } from 'node:fs/promises';
@@ -6,11 +7,12 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as wait } from 'node:timers/promises';
 import { S3Client } from '@aws-sdk/client-s3';
-import { flagOf, type OptionName } from '../../../src/base/config/options.ts';
+import { flagOf } from '../../../src/base/config/option.ts';
 import { resolveOptions } from '../../../src/base/config/resolve.ts';
 import { settingNames } from '../../../src/clients/balancer/balancer.ts';
 import { haproxy } from '../../../src/clients/balancer/haproxy.ts';
 import { nginx } from '../../../src/clients/balancer/nginx.ts';
+import { balancerOptions } from '../../../src/clients/balancer/options.ts';
 import { poolOf } from '../../../src/clients/balancer/pool.ts';
 import { freePort, hasEnded } from '../../../tools/engines/child.ts';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
@@ -109,7 +111,10 @@ export class RunningProxy implements AsyncDisposable {
       if (hasEnded(child)) throw new Error(`${name} has not started`);
       await wait(50);
     }
-    const flags = Object.entries(given).flatMap(([option, value]) => [flagOf(option as OptionName), value]);
+    const flags = Object.entries(given).flatMap(([option, value]) => [
+      flagOf(balancerOptions, option as keyof typeof balancerOptions),
+      value,
+    ]);
     const reload = `kill -${name === 'nginx' ? 'HUP' : 'USR2'} ${child.pid}`;
     const watchCommand = ['balancer', name, ...flags, '--watch', '--file', file, '--reload', reload];
     return new RunningProxy(
@@ -147,7 +152,7 @@ async function configure(name: ProxyName, given: Given, { servers }: ProxyOption
         backend: { endpoint, metrics, weight },
       }) as const,
   );
-  return { nginx, haproxy }[name].render(await poolOf(nodes), resolveOptions(settingNames, given, {}));
+  return { nginx, haproxy }[name].render(await poolOf(nodes), resolveOptions(balancerOptions, settingNames, { given }));
 }
 
 async function startNginx(folder: string, file: string): Promise<ChildProcess> {

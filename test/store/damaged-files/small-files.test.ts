@@ -1,4 +1,5 @@
 /** The sweep tries one place in each file. These files are small enough to try all. */
+
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -9,6 +10,7 @@ import { readConfigFile } from '../../../src/base/config/file.ts';
 import { systemRandom as random } from '../../../src/base/random.ts';
 import { readBackupKey } from '../../../src/contracts/options/secret-files.ts';
 import { newId } from '../../../src/contracts/storage/ids.ts';
+import { serverTable } from '../../../src/server/options/table.ts';
 import { openOsDisk } from '../../../src/store/disk/os/os-disk.ts';
 import { newAccessKey, readRootKey, writeRootKey } from '../../../src/store/startup/directory/root-key.ts';
 import { readStoreFile, writeStoreFile } from '../../../src/store/startup/directory/store-file.ts';
@@ -20,7 +22,7 @@ type Use = (path: string) => Promise<unknown>;
 const diskOf = (path: string) => openOsDisk(dirname(path));
 const configuration = withChecksumLine('# A comment\nzone: a\nrack: r123456\n');
 const readValues: Use = async (path) =>
-  [...(await readConfigFile(path, ['zone', 'rack', 'tls'])).entries.values()].map(({ value }) => value);
+  [...(await readConfigFile(serverTable, path, ['zone', 'rack', 'tls'])).entries.values()].map(({ value }) => value);
 
 async function pathOf(name: string): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'copyset-small-file-'));

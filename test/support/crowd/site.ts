@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createSecureContext } from 'node:tls';
 import { S3, type S3ClientConfig } from '@aws-sdk/client-s3';
 import { present } from '../../../src/base/assert.ts';
-import { managedCatalog } from '../../../src/base/config/value.ts';
+import { managedCatalog } from '../../../src/contracts/options/values.ts';
 import { openDatabase } from '../../../src/store/startup/catalog/shared-catalog.ts';
 import { startLocalPostgres } from '../../../tools/engines/local-postgres.ts';
 import { type Machine, ManagedSite } from '../../store/managed-etcd/managed-site.ts';

@@ -4,11 +4,12 @@ import { open } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { newCheckedKey } from '../../../base/encryption/checked-text.ts';
 import { systemRandom } from '../../../base/random.ts';
-import { type Command, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, exitCodes } from '../../../clients/terminal/command.ts';
 import { printBytes, printTable } from '../../../clients/terminal/print.ts';
 import { locationOf, urlArgument } from '../../common/backup-arguments.ts';
 import { snapshotColumns } from '../../common/backup-status.ts';
 import { followBackupJob } from '../../common/follow-backup.ts';
+import { defineCommand } from '../options/table.ts';
 
 const createKey = defineCommand({
   name: 'backup create-key',

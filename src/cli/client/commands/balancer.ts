@@ -8,9 +8,10 @@ import { lvs } from '../../../clients/balancer/lvs.ts';
 import { nginx } from '../../../clients/balancer/nginx.ts';
 import { describePool } from '../../../clients/balancer/pool.ts';
 import { type WatchEvent, watch } from '../../../clients/balancer/watch.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import type { Output } from '../../../clients/terminal/print.ts';
 import { stopSignal } from '../../common/catch-interrupts.ts';
+import { defineCommand } from '../options/table.ts';
 
 const balancers = new Map<string, Balancer>(Object.entries({ nginx, haproxy, lvs }));
 

@@ -3,7 +3,7 @@ import { deadline, systemClock } from '../../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { cmd } from '../../../base/shell.ts';
-import { type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
+import { type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { unlessDenied } from '../../../clients/transfer/denied.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import { catchInterrupts } from '../../common/catch-interrupts.ts';
@@ -15,6 +15,7 @@ import { printReport, reportOf } from '../bench/report.ts';
 import { RunFolder } from '../bench/run-folder.ts';
 import { inspect, readHasVersions, rehearse } from '../bench/safety.ts';
 import { runWorkloads } from '../bench/workloads.ts';
+import { defineCommand } from '../options/table.ts';
 
 const statusTimeoutMs = 10_000;
 

@@ -1,8 +1,7 @@
-import type { Values } from '../../../base/config/options.ts';
 import { bytes, readValue } from '../../../base/config/value.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
-import { type Command, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, type Output, printBytes, printCount } from '../../../clients/terminal/print.ts';
 import type {
   BucketSettings,
@@ -15,6 +14,8 @@ import { followProgress } from '../../common/progress.ts';
 import { withHint } from '../../common/report-error.ts';
 import { parseBucket } from '../../common/s3-location.ts';
 import { readVersioning, setVersioning } from '../import/s3-objects.ts';
+import type { Values } from '../options/table.ts';
+import { defineCommand } from '../options/table.ts';
 import { replicationCommands } from './replication.ts';
 
 const sizePrefixes = { exact: '', earlier: '~', 'at least': '>' } as const;

@@ -4,9 +4,10 @@ import { buffer } from 'node:stream/consumers';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import { type CacheClient, cacheOn } from '../../../clients/s3/cache/values.ts';
-import { type Call, type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import { connectS3, credentialsFor, endpointOptionNames } from '../../common/connect-s3.ts';
 import { withHint } from '../../common/report-error.ts';
+import { type Call, defineCommand } from '../options/table.ts';
 
 const key = { name: 'key', text: 'BUCKET/NAME' };
 const connection = ['hosts', ...endpointOptionNames] as const;

@@ -4,7 +4,7 @@ import { mapBounded } from '../../../base/async/promises.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
 import type { S3Client, S3Path } from '../../../clients/s3/client.ts';
-import { defineCommand, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
+import { type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Output, printBytes, printLine } from '../../../clients/terminal/print.ts';
 import { firstObject } from '../../../clients/transfer/first-object.ts';
 import type { CommitRequest } from '../../../contracts/checkpoints/contract.ts';
@@ -13,6 +13,7 @@ import { parseS3Location, prefixBelow, printS3Location } from '../../common/s3-l
 import { compareCopy, comparisonsAtOnce } from '../checkpoints/compare-copy.ts';
 import { redirectDeepSpeed } from '../checkpoints/deepspeed.ts';
 import { stepReader } from '../checkpoints/step-names.ts';
+import { defineCommand } from '../options/table.ts';
 import { listRuns } from './checkpoints.ts';
 
 type Session = { readonly client: S3Client; readonly output: Output; readonly bucket: string };

@@ -2,13 +2,14 @@
 import { mapBounded } from '../../../base/async/promises.ts';
 import { emptyBytes } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import { printLine } from '../../../clients/terminal/print.ts';
 import { markKey } from '../../../contracts/checkpoints/commit-keys.ts';
 import { keepTag } from '../../../contracts/checkpoints/contract.ts';
 import { connectS3, endpointOptionNames } from '../../common/connect-s3.ts';
 import { withHint } from '../../common/report-error.ts';
 import { parseS3Location, printS3Location } from '../../common/s3-location.ts';
+import { defineCommand } from '../options/table.ts';
 
 const tagsAtOnce = 8;
 

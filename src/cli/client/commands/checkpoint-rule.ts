@@ -4,7 +4,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
 import type { S3Client } from '../../../clients/s3/client.ts';
-import { type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, printBytes, printDuration } from '../../../clients/terminal/print.ts';
 import { isDenied } from '../../../clients/transfer/denied.ts';
 import { type CheckpointRule, defaultGraceMs } from '../../../contracts/checkpoints/contract.ts';
@@ -12,6 +12,7 @@ import { parentFolder } from '../../../contracts/checkpoints/last-files/names.ts
 import { mayOverlap, parsePattern } from '../../../contracts/checkpoints/pattern.ts';
 import { connectS3, endpointOptionNames } from '../../common/connect-s3.ts';
 import { parseS3Location, prefixBelow } from '../../common/s3-location.ts';
+import { defineCommand } from '../options/table.ts';
 import { printCheckpoints } from './checkpoints.ts';
 
 type Session = CommandContext & { readonly client: S3Client; readonly bucket: string; readonly force: boolean };

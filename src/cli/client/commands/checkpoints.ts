@@ -4,7 +4,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import { sh } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
 import type { S3Client, S3SiteOptions } from '../../../clients/s3/client.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, type Output, printBytes, printLine } from '../../../clients/terminal/print.ts';
 import {
   type CheckpointQuery,
@@ -18,6 +18,7 @@ import {
 import { connectS3, endpointOptionNames } from '../../common/connect-s3.ts';
 import { withHint } from '../../common/report-error.ts';
 import { parseS3Location, prefixBelow, printS3Location } from '../../common/s3-location.ts';
+import { defineCommand } from '../options/table.ts';
 
 export const checkpointLs = defineCommand({
   name: 'checkpoint ls',

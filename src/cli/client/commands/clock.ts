@@ -1,4 +1,5 @@
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
+import { defineCommand } from '../options/table.ts';
 
 export const clockConfirm = defineCommand({
   name: 'clock confirm',

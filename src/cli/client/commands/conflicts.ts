@@ -1,12 +1,13 @@
 /** Lists concurrent writes to multi-primary buckets, with the commands that resolve them. */
 
 import { counted } from '../../../base/text/counted.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import { type ConflictCommands, conflictAdvice, conflictCommands } from '../../../clients/terminal/describe-links.ts';
 import { type Column, printBytes, printLine, printTable } from '../../../clients/terminal/print.ts';
 import type { Conflict, ConflictingVersion } from '../../../contracts/admin/conflict-service.ts';
 import { storeFlags } from '../../common/connect-admin.ts';
 import { parseS3Location, printS3Location } from '../../common/s3-location.ts';
+import { defineCommand } from '../options/table.ts';
 
 export const conflicts = defineCommand({
   name: 'conflicts',

@@ -2,13 +2,7 @@
 
 import { systemClock } from '../../../base/clock.ts';
 import { sh } from '../../../base/shell.ts';
-import {
-  type Command,
-  type CommandContext,
-  defineCommand,
-  type ExitCode,
-  exitCodes,
-} from '../../../clients/terminal/command.ts';
+import { type Command, type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { describeFleets } from '../../../clients/terminal/describe-fleet.ts';
 import { describeSaved } from '../../../clients/terminal/describe-links.ts';
 import { type Column, printBytes, printDuration } from '../../../clients/terminal/print.ts';
@@ -17,6 +11,7 @@ import { printAtEdge } from '../../common/at-edge.ts';
 import { followProgress } from '../../common/progress.ts';
 import { adviceOf, type Printing } from '../../common/store-advice.ts';
 import { describePins } from '../edge-pins.ts';
+import { defineCommand } from '../options/table.ts';
 
 const edgeArgument = { name: 'name', text: 'name of the edge' };
 

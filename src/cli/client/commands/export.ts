@@ -1,12 +1,12 @@
 /** Copies from this store to another S3 service. */
 import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
-import { defineCommand } from '../../../clients/terminal/command.ts';
 import { isHdfsLocation } from '../../../clients/webhdfs/location.ts';
 import { storeFlags } from '../../common/connect-admin.ts';
 import { blameService, connectForeignS3, connectS3 } from '../../common/connect-s3.ts';
 import { parseS3Location, printS3Location } from '../../common/s3-location.ts';
 import { connectionUse, copyBuckets, copyOptionNames } from '../import/copy-buckets.ts';
+import { defineCommand } from '../options/table.ts';
 
 export const exportCommand = defineCommand({
   name: 'export',

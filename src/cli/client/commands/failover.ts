@@ -4,7 +4,7 @@ import { mapBounded } from '../../../base/async/promises.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
-import { type Command, type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import {
   type CommandLine,
   describeRisks,
@@ -17,6 +17,7 @@ import { type FailoverReport, type FailoverStep, needsForce } from '../../../con
 import type { TakeOver } from '../../../contracts/admin/replication-status.ts';
 import { storeFlags } from '../../common/connect-admin.ts';
 import { parseBucket } from '../../common/s3-location.ts';
+import { defineCommand } from '../options/table.ts';
 
 const maxParallel = 16;
 

@@ -3,13 +3,7 @@
 import { systemClock } from '../../../base/clock.ts';
 import { cmd, sh } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
-import {
-  type Call,
-  type Command,
-  type CommandContext,
-  defineCommand,
-  exitCodes,
-} from '../../../clients/terminal/command.ts';
+import { type Command, type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import { presenceOf, printName } from '../../../contracts/hub/browse.ts';
 import { revisionPrefix } from '../../../contracts/hub/layout.ts';
 import { maxPortableLength } from '../../../contracts/hub/tokens.ts';
@@ -20,6 +14,7 @@ import { revisionForm } from '../hub/hub-location.ts';
 import { listRepositories, listRevision } from '../hub/list-repositories.ts';
 import { namespacesCommand } from '../hub/namespaces.ts';
 import { readerOf, requireRevision } from '../hub/stored-hub.ts';
+import { type Call, defineCommand } from '../options/table.ts';
 
 const token = defineCommand({
   name: 'hub token',

@@ -1,6 +1,6 @@
 /** Copies from MinIO, another S3 service or HDFS to this store. */
 import { CopysetError } from '../../../base/errors.ts';
-import { type Call, type CommandContext, defineCommand, type ExitCode } from '../../../clients/terminal/command.ts';
+import type { CommandContext, ExitCode } from '../../../clients/terminal/command.ts';
 import { isHdfsLocation } from '../../../clients/webhdfs/location.ts';
 import { blameService, connectForeignS3, connectS3 } from '../../common/connect-s3.ts';
 import { parseS3Location } from '../../common/s3-location.ts';
@@ -15,6 +15,7 @@ import {
 import { openHdfsDirectory, openHdfsSource } from '../import/hdfs-source.ts';
 import { importAsCache } from '../import/import-as-cache.ts';
 import { ImportRecord } from '../import/import-record.ts';
+import { type Call, defineCommand } from '../options/table.ts';
 
 const options = ['fromEndpoint', 'fromCredentials', 'asCache', ...copyOptionNames] as const;
 type ImportCall = Call<(typeof options)[number]>;

@@ -1,13 +1,14 @@
 /** The `copyset key` commands, which manage access keys and their policies. */
 
-import type { Values } from '../../../base/config/options.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { readTextFile } from '../../../base/text/text-file.ts';
-import { type Command, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, exitCodes } from '../../../clients/terminal/command.ts';
 import type { Column } from '../../../clients/terminal/print.ts';
 import type { AccessKeyStatus } from '../../../contracts/admin/contract.ts';
 import type { RootKeyReplacement } from '../../../contracts/admin/root-key-replacement.ts';
 import { readSecret } from '../../../contracts/options/secret-files.ts';
+import type { Values } from '../options/table.ts';
+import { defineCommand } from '../options/table.ts';
 import { limitChangeOf, limitOptions, limitsColumn } from './teams.ts';
 
 export const stateColumn: Column<Pick<AccessKeyStatus, 'state' | 'isDisabledOnlyHere'>> = {

@@ -3,7 +3,7 @@
 import { CopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { readTextFile } from '../../../base/text/text-file.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import {
   type Column,
   printBytes,
@@ -20,6 +20,7 @@ import {
 import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
 import { writeXml } from '../../../contracts/s3/write-xml.ts';
 import { parseBucket } from '../../common/s3-location.ts';
+import { defineCommand } from '../options/table.ts';
 
 /** On a terminal, this many objects are listed unless `--details` is given. */
 const maxListed = 20;

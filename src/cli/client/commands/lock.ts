@@ -1,11 +1,12 @@
 /** Runs a command under a lock, and lists the locks that are held. Both need nothing but S3 credentials. */
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { Grant, LockClient } from '../../../clients/s3/locks.ts';
-import { type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
+import { type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import type { Column } from '../../../clients/terminal/print.ts';
 import { connectS3, type EndpointCall, endpointOf, endpointOptionNames } from '../../common/connect-s3.ts';
 import { withHint } from '../../common/report-error.ts';
 import { parseS3Location } from '../../common/s3-location.ts';
+import { defineCommand } from '../options/table.ts';
 import { runLocked } from '../run-locked.ts';
 
 const run = defineCommand({

@@ -6,10 +6,11 @@
 import { deadline, systemClock } from '../../../base/clock.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import { describeMember } from '../../../contracts/admin/catalog-database.ts';
 import type { AdminService, StoreStatus } from '../../../contracts/admin/contract.ts';
 import type { StopCheck } from '../../../contracts/admin/node-service.ts';
+import { defineCommand } from '../options/table.ts';
 
 const pauseMs = 1_000;
 /** This outlasts an election of the database. A node without a status for longer does not serve the site anyway. */

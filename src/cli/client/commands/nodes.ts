@@ -1,12 +1,6 @@
 import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
-import {
-  type Command,
-  type CommandContext,
-  defineCommand,
-  type ExitCode,
-  exitCodes,
-} from '../../../clients/terminal/command.ts';
+import { type Command, type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { describeEstimate } from '../../../clients/terminal/describe-job.ts';
 import { type Column, printBytes, printCount, printTable } from '../../../clients/terminal/print.ts';
 import { type CatalogDatabase, type CatalogMember, describeMember } from '../../../contracts/admin/catalog-database.ts';
@@ -14,6 +8,7 @@ import type { AdminService, JobProgress, StoreStatus } from '../../../contracts/
 import { describeManaged } from '../../../contracts/admin/managed-members.ts';
 import type { NodeStatus } from '../../../contracts/admin/site-status.ts';
 import { followProgress } from '../../common/progress.ts';
+import { defineCommand } from '../options/table.ts';
 import { nodeWait } from './node-wait.ts';
 
 /** Prints the table of nodes, and which failures the site survives. */

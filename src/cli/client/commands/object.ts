@@ -1,10 +1,11 @@
 import { CopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
-import { type Command, type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import { printBytes, printLine } from '../../../clients/terminal/print.ts';
 import type { ObjectPath } from '../../../contracts/admin/contract.ts';
 import type { BlockCopies, BlockPlacement, LostObject } from '../../../contracts/admin/object-data.ts';
 import { printS3Location } from '../../common/s3-location.ts';
+import { defineCommand } from '../options/table.ts';
 
 const objectArgument = { name: 'object', text: 'BUCKET/KEY' } as const;
 

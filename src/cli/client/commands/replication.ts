@@ -1,15 +1,16 @@
 /** The commands that replicate a bucket to other sites. */
 
 import { systemClock } from '../../../base/clock.ts';
-import type { Values } from '../../../base/config/options.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { type Command, type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import { describeState } from '../../../clients/terminal/describe-links.ts';
 import type { AdminService } from '../../../contracts/admin/contract.ts';
 import type { ReplicationChange } from '../../../contracts/admin/replication-service.ts';
 import type { BucketReplicationStatus, LinkStatus } from '../../../contracts/admin/replication-status.ts';
 import { followProgress } from '../../common/progress.ts';
 import { parseBucket } from '../../common/s3-location.ts';
+import type { Values } from '../options/table.ts';
+import { defineCommand } from '../options/table.ts';
 import { describeRoles } from './links.ts';
 
 const bucketArgument = { name: 'bucket', text: 'name of the bucket' } as const;

@@ -1,9 +1,9 @@
 /** `copyset encryption rewrap`, and the line of `status` about encryption. */
 
-import { defineCommand } from '../../../clients/terminal/command.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import { describeUse, readStatus } from '../../common/key-use.ts';
 import { followProgress } from '../../common/progress.ts';
+import { defineCommand } from '../options/table.ts';
 
 export const encryptionRewrap = defineCommand({
   name: 'encryption rewrap',

@@ -1,17 +1,10 @@
 /** `rm` deletes objects, or their versions. */
 
-import type { Values } from '../../../base/config/options.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
 import type { S3Client } from '../../../clients/s3/client.ts';
-import {
-  type Call,
-  type CommandContext,
-  defineCommand,
-  type ExitCode,
-  exitCodes,
-} from '../../../clients/terminal/command.ts';
+import { type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { printBytes } from '../../../clients/terminal/print.ts';
 import { unlessDenied } from '../../../clients/transfer/denied.ts';
 import { DeleteOrder, lastFileStays } from '../../../contracts/checkpoints/last-files/delete-order.ts';
@@ -20,6 +13,8 @@ import { connectS3, endpointOptionNames } from '../../common/connect-s3.ts';
 import { parentOf, parseS3Location, prefixBelow, printS3Location, type S3Location } from '../../common/s3-location.ts';
 import { headObject } from '../head-object.ts';
 import { objectsWithVersions } from '../import/s3-objects.ts';
+import type { Values } from '../options/table.ts';
+import { type Call, defineCommand } from '../options/table.ts';
 
 type ChoiceName = 'recursive' | 'versions' | 'oldVersions' | 'versionId';
 type Choice = Values<ChoiceName>;

@@ -1,13 +1,14 @@
 /** The `copyset role` commands, which manage roles and who may assume them. */
 
-import type { Values } from '../../../base/config/options.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { readAuthorities } from '../../../base/net/authorities-file.ts';
 import { readTextFile } from '../../../base/text/text-file.ts';
-import { type Command, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, exitCodes } from '../../../clients/terminal/command.ts';
 import { describeMembers } from '../../../clients/terminal/describe-role.ts';
 import type { Column } from '../../../clients/terminal/print.ts';
 import type { RoleStatus, RoleTrust } from '../../../contracts/admin/role-service.ts';
+import type { Values } from '../options/table.ts';
+import { defineCommand } from '../options/table.ts';
 import { chosenPolicy, stateChangeOf, stateColumn } from './keys.ts';
 import { limitChangeOf, limitOptions, limitsColumn } from './teams.ts';
 

@@ -1,10 +1,9 @@
 /** The commands for objects and local files, as in `aws s3`. `rm` has its own file. */
 
-import type { Values } from '../../../base/config/options.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import type { S3Client, S3ListedObject, S3ListedVersion } from '../../../clients/s3/client.ts';
-import { type Command, type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, type Output, printBytes, printCount, printLine } from '../../../clients/terminal/print.ts';
 import { isDenied, unlessDenied } from '../../../clients/transfer/denied.ts';
 import { connectS3, type EndpointCall, endpointOptionNames, givenEndpoint } from '../../common/connect-s3.ts';
@@ -17,6 +16,8 @@ import {
   type S3Location,
 } from '../../common/s3-location.ts';
 import { headObject } from '../head-object.ts';
+import type { Values } from '../options/table.ts';
+import { defineCommand } from '../options/table.ts';
 import { listExtra, runTransfers, sharedNames, transferOptionNames } from '../transfer/run-transfers.ts';
 import { rm } from './rm.ts';
 

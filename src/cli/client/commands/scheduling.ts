@@ -5,11 +5,12 @@ import { CopysetError } from '../../../base/errors.ts';
 import { createLog } from '../../../base/observe/log.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { readTextFile } from '../../../base/text/text-file.ts';
-import { type Command, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, exitCodes } from '../../../clients/terminal/command.ts';
 import { printBytes, printCount, printTable } from '../../../clients/terminal/print.ts';
 import type { LocatedObject, ServingNode } from '../../../contracts/admin/locality-service.ts';
 import { stopSignal } from '../../common/catch-interrupts.ts';
 import { parseS3Location } from '../../common/s3-location.ts';
+import { defineCommand } from '../options/table.ts';
 import { type DataLocation, type Holder, locateDataSet, pagesOf } from '../scheduling/data-set.ts';
 import type { GivenWorker, ShardPlan } from '../scheduling/shard-plan.ts';
 

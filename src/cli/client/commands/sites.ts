@@ -4,10 +4,11 @@ import { systemClock } from '../../../base/clock.ts';
 import { bytes, readValue } from '../../../base/config/value.ts';
 import { cmd, sh } from '../../../base/shell.ts';
 import { KiB } from '../../../base/units.ts';
-import { type Command, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, exitCodes } from '../../../clients/terminal/command.ts';
 import { printSkew } from '../../../clients/terminal/describe-links.ts';
 import { printBytes, printDuration, printTable } from '../../../clients/terminal/print.ts';
 import type { GroupSiteStatus, GroupStatus, GroupTakeOver } from '../../../contracts/admin/group-service.ts';
+import { defineCommand } from '../options/table.ts';
 import { siteVerify } from './verify-sites.ts';
 
 const siteArgument = { name: 'name', text: 'name of the site' };

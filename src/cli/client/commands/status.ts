@@ -1,6 +1,6 @@
 import { systemClock } from '../../../base/clock.ts';
 import { counted } from '../../../base/text/counted.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import { describeCheckpointRules } from '../../../clients/terminal/describe-checkpoint-rules.ts';
 import { describeFleets } from '../../../clients/terminal/describe-fleet.ts';
 import { describeFront } from '../../../clients/terminal/describe-front.ts';
@@ -33,6 +33,7 @@ import { storeFlags } from '../../common/connect-admin.ts';
 import { followProgress } from '../../common/progress.ts';
 import { adviceOf } from '../../common/store-advice.ts';
 import { describePins } from '../edge-pins.ts';
+import { defineCommand } from '../options/table.ts';
 import { describeCatalogCopies } from './catalog-copies.ts';
 import { printEarlyWarnings } from './early-warnings.ts';
 import { describeEdges, showEdge } from './edges.ts';

@@ -3,12 +3,13 @@ import { isAbsolute, resolve } from 'node:path';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
-import { type Command, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, exitCodes } from '../../../clients/terminal/command.ts';
 import { printTime } from '../../../clients/terminal/describe-links.ts';
 import { printBytes, printLine } from '../../../clients/terminal/print.ts';
 import type { TargetStatus } from '../../../contracts/admin/target-service.ts';
 import { locationOnServer } from '../../common/connect-admin.ts';
 import { parseS3Location, prefixBelow } from '../../common/s3-location.ts';
+import { defineCommand } from '../options/table.ts';
 import { rateArgument, readRate } from './sites.ts';
 
 const nameArgument = { name: 'name', text: 'name of the target' };

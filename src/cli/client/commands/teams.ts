@@ -1,9 +1,10 @@
 /** The limits and the usage of teams, as the commands for keys, roles and the status take and show them. */
-import type { Values } from '../../../base/config/options.ts';
+
 import type { TeamLimits } from '../../../base/teams/team.ts';
 import { describeLimits } from '../../../clients/terminal/describe-limits.ts';
 import { type Column, printBytes, printCount, printTable } from '../../../clients/terminal/print.ts';
 import type { LimitChange, TeamUsage } from '../../../contracts/admin/teams.ts';
+import type { Values } from '../options/table.ts';
 
 export const limitOptions = ['maxRequests', 'maxRead', 'maxWrite'] as const;
 

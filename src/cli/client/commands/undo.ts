@@ -4,7 +4,7 @@ import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
-import { type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import { describeUndo } from '../../../clients/terminal/describe-undo.ts';
 import { printBytes, printCount, printDuration, printLine } from '../../../clients/terminal/print.ts';
 import {
@@ -16,6 +16,7 @@ import {
 } from '../../../contracts/admin/undo-service.ts';
 import { parseTime } from '../../common/parse-time.ts';
 import { parseS3Location, printS3Location } from '../../common/s3-location.ts';
+import { defineCommand } from '../options/table.ts';
 
 export const undo = defineCommand({
   name: 'undo',

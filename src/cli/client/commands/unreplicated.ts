@@ -1,13 +1,14 @@
 /** Lists, copies or discards the writes that a rejoin has set aside. */
 
 import { CopysetError } from '../../../base/errors.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import { UnreplicatedSums } from '../../../clients/terminal/describe-unreplicated.ts';
 import { printBytes, printCount, printLine } from '../../../clients/terminal/print.ts';
 import type { UnreplicatedWrite } from '../../../contracts/admin/unreplicated-service.ts';
 import { endpointOptionNames } from '../../common/connect-s3.ts';
 import { parseS3Location, printS3Location } from '../../common/s3-location.ts';
 import { copySetAside } from '../import/copy-set-aside.ts';
+import { defineCommand } from '../options/table.ts';
 
 export const unreplicated = defineCommand({
   name: 'unreplicated',

@@ -1,13 +1,14 @@
 /** `copyset site verify`, and its lines in `status`. */
 
 import { counted } from '../../../base/text/counted.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import { printTime } from '../../../clients/terminal/describe-links.ts';
 import { printLine } from '../../../clients/terminal/print.ts';
 import type { BucketReplicationStatus } from '../../../contracts/admin/replication-status.ts';
 import { nameBuckets } from '../../../contracts/admin/replication-status.ts';
 import { type Difference, describeCounts, type Verification } from '../../../contracts/admin/verification.ts';
 import { parseBucket } from '../../common/s3-location.ts';
+import { defineCommand } from '../options/table.ts';
 
 export const siteVerify = defineCommand({
   name: 'site verify',

@@ -1,10 +1,11 @@
 import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
-import { type Command, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, exitCodes } from '../../../clients/terminal/command.ts';
 import type { AdminService, VolumeCondition, VolumeStatus } from '../../../contracts/admin/contract.ts';
 import { absoluteLocation } from '../../../contracts/storage/volume-location.ts';
 import { locationOnServer } from '../../common/connect-admin.ts';
 import { followProgress } from '../../common/progress.ts';
+import { defineCommand } from '../options/table.ts';
 import { volumeColumns } from './status.ts';
 
 const volumeLs = defineCommand({

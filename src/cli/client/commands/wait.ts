@@ -9,7 +9,7 @@ import { CopysetError, isCopysetError, toCopysetError } from '../../../base/erro
 import { cmd } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
 import type { S3Client } from '../../../clients/s3/client.ts';
-import { type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import { printDuration } from '../../../clients/terminal/print.ts';
 import { isDenied } from '../../../clients/transfer/denied.ts';
 import type { Connection } from '../../../clients/transfer/transfer.ts';
@@ -17,6 +17,7 @@ import { connectS3, type EndpointCall, endpointOptionNames } from '../../common/
 import { withHint } from '../../common/report-error.ts';
 import { parseS3Location, printS3Location, type S3Location } from '../../common/s3-location.ts';
 import { explainDenial } from '../head-object.ts';
+import { defineCommand } from '../options/table.ts';
 
 const firstPauseMs = 50;
 /** Without --timeout, the command gives up when its server has not answered for this long. */

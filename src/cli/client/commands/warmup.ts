@@ -2,7 +2,7 @@ import { eachBounded } from '../../../base/async/promises.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError, fromWire, isCopysetError } from '../../../base/errors.ts';
 import type { S3Client, S3ListedObject } from '../../../clients/s3/client.ts';
-import { type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, printBytes } from '../../../clients/terminal/print.ts';
 import type { Transfer } from '../../../clients/transfer/transfer.ts';
 import type { AdminService } from '../../../contracts/admin/contract.ts';
@@ -18,6 +18,7 @@ import {
 import { parseS3Location, prefixBelow, printS3Location, type S3Location } from '../../common/s3-location.ts';
 import { TransferProgress } from '../../common/transfer-progress.ts';
 import { warmFromSite } from '../edge-pins.ts';
+import { defineCommand } from '../options/table.ts';
 import { runOne } from '../transfer/run-transfers.ts';
 import { warmEdge } from './edges.ts';
 

@@ -6,7 +6,7 @@
 import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
-import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
+import { type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, printBytes, printTable } from '../../../clients/terminal/print.ts';
 import { findRepository, printName } from '../../../contracts/hub/browse.ts';
 import type { RepositoryName } from '../../../contracts/hub/layout.ts';
@@ -14,6 +14,7 @@ import type { PruneRequest, PruneResult } from '../../../contracts/hub/prune.ts'
 import { connectS3 } from '../../common/connect-s3.ts';
 import { withHint } from '../../common/report-error.ts';
 import { parseBucket } from '../../common/s3-location.ts';
+import type { Call } from '../options/table.ts';
 import { connectHub, type HubOptionName } from './connect-hub.ts';
 import { parseRevisionName } from './hub-location.ts';
 import { readerOf, requireRepository } from './stored-hub.ts';

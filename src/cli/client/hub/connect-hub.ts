@@ -8,9 +8,10 @@ import { dayMs } from '../../../base/units.ts';
 import { readText } from '../../../clients/hub/answers.ts';
 import { headerOf } from '../../../clients/hub/failure.ts';
 import { HubClient } from '../../../clients/hub/hub-client.ts';
-import type { Call, CommandContext } from '../../../clients/terminal/command.ts';
+import type { CommandContext } from '../../../clients/terminal/command.ts';
 import type { endpointOptionNames } from '../../common/connect-s3.ts';
 import { parseBucket } from '../../common/s3-location.ts';
+import type { Call } from '../options/table.ts';
 import { hubAccessOf } from './hub-access.ts';
 
 export type HubOptionName = 'repositoryBucket' | (typeof endpointOptionNames)[number];

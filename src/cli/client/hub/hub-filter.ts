@@ -1,5 +1,5 @@
 /** Chooses among the files of a repository. */
-import type { Values } from '../../../base/config/options.ts';
+import type { Values } from '../options/table.ts';
 
 type Filters = Values<'exclude' | 'include'>;
 

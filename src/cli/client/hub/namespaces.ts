@@ -1,10 +1,11 @@
 /** `copyset hub namespaces` shows and changes which namespaces of a hub are local. It calls the admin API. */
 
 import { cmd } from '../../../base/shell.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, printLine, printTable } from '../../../clients/terminal/print.ts';
 import type { HubNamespaces, NamespaceEntry } from '../../../contracts/hub/namespaces.ts';
 import { parseBucket } from '../../common/s3-location.ts';
+import { defineCommand } from '../options/table.ts';
 
 const columns: readonly Column<NamespaceEntry>[] = [
   { head: 'NAMESPACE', cell: ({ name }) => name },

@@ -7,11 +7,10 @@ import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { hex } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
-import type { OptionName } from '../../../base/config/options.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
 import type { S3Client } from '../../../clients/s3/client.ts';
-import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
+import { type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { printBytes, printCount } from '../../../clients/terminal/print.ts';
 import { isDenied } from '../../../clients/transfer/denied.ts';
 import { EncryptedCopies } from '../../../clients/transfer/encrypted-copies.ts';
@@ -31,6 +30,7 @@ import {
   type S3Location,
 } from '../../common/s3-location.ts';
 import { TransferProgress } from '../../common/transfer-progress.ts';
+import type { Call, OptionName } from '../options/table.ts';
 import { contextOf, endsAll } from '../transfer/run-transfers.ts';
 import { requireDenials } from './copy-denials.ts';
 import {

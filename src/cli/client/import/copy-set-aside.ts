@@ -4,7 +4,6 @@
  */
 
 import { systemClock } from '../../../base/clock.ts';
-import { options as optionTable } from '../../../base/config/options.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
@@ -18,6 +17,7 @@ import { connectS3, type EndpointCall } from '../../common/connect-s3.ts';
 import { toCommandError } from '../../common/report-error.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../../common/s3-location.ts';
 import { TransferProgress } from '../../common/transfer-progress.ts';
+import { storageOptions } from '../options/storage.ts';
 import { encryptionOf } from '../transfer/copy-remote.ts';
 import { contextOf, endsAll } from '../transfer/run-transfers.ts';
 import { currentObjects, openS3Source } from './s3-objects.ts';
@@ -31,7 +31,7 @@ type Survey = Pick<UnreplicatedWrite, 'bucket' | 'heldIn'> & {
   readonly olderVersions: number;
 };
 
-const settings = { parallel: optionTable.parallel.default, partBytes: optionTable.partBytes.default };
+const settings = { parallel: storageOptions.parallel.default, partBytes: storageOptions.partBytes.default };
 
 /** Rejects before it writes if the prefix has an object. Resolves with `notMet` if an object was not copied. */
 export async function copySetAside(call: EndpointCall, context: CommandContext, ends: Ends): Promise<ExitCode> {

@@ -1,10 +1,11 @@
 /** Runs `copyset key import`: shows the plan, and creates the keys if the operator agrees. */
 
 import { isCopysetError } from '../../../base/errors.ts';
-import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
+import { type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, printLine, printTable } from '../../../clients/terminal/print.ts';
 import type { AdminService } from '../../../contracts/admin/contract.ts';
 import { isWellKnown } from '../../../contracts/s3/access-key-syntax.ts';
+import type { Call } from '../options/table.ts';
 import { type PlannedKey, planKeys } from './plan-keys.ts';
 import { readExport } from './read-export.ts';
 

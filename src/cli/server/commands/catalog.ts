@@ -1,13 +1,15 @@
 import { resolve } from 'node:path';
-import { catalogUrl, managedCatalog, readValue } from '../../../base/config/value.ts';
+import { readValue } from '../../../base/config/value.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { sh } from '../../../base/shell.ts';
-import { type Command, type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import { printCount } from '../../../clients/terminal/print.ts';
 import type { CatalogService } from '../../../contracts/admin/catalog-service.ts';
+import { catalogUrl, managedCatalog } from '../../../contracts/options/values.ts';
 import type { JournalReview } from '../../../store/offline/accept-loss.ts';
 import { refuseRemote } from '../../common/connect-admin.ts';
 import { followProgress } from '../../common/progress.ts';
+import { defineCommand } from '../options.ts';
 import { catalogAcceptOld, catalogTakeVolumes } from './old-catalog.ts';
 import { catalogRecover } from './recover-catalog.ts';
 import { catalogReplaceEtcd } from './replace-etcd.ts';

@@ -2,10 +2,11 @@
 
 import { readConfigFile } from '../../../base/config/file.ts';
 import type { Option } from '../../../base/config/option.ts';
-import { keyOf, type OptionName, options as table } from '../../../base/config/options.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
-import { serverOptionNames } from '../../../server/options/table.ts';
+import { keyOf } from '../../../base/config/option.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
+import { serverOptionNames, serverTable } from '../../../server/options/table.ts';
 import { serverOptions } from '../../../server/server-options.ts';
+import { defineCommand } from '../options.ts';
 import { serveDefaults } from './serve.ts';
 
 type OptionRow = { readonly key: string; readonly value: string | null; readonly origin?: string };
@@ -20,7 +21,7 @@ export const configShow = defineCommand({
   run: async ({ options, origins }, { output }) => {
     await serverOptions(options);
     const rows = serverOptionNames.map((name): OptionRow => {
-      const row = { key: keyOf(name), value: textOf(name, options[name]) };
+      const row = { key: keyOf(serverTable, name), value: textOf(name, options[name]) };
       return options.origin ? { ...row, origin: origins[name] } : row;
     });
     const columns = [
@@ -39,13 +40,16 @@ export const configVerify = defineCommand({
   arguments: [{ name: 'file', text: 'the configuration file of `serve`' }],
   options: ['json'],
   run: async ({ args: [file = ''] }, { output }) => {
-    const { entries } = await readConfigFile(file, serverOptionNames);
-    output.value({ keys: [...entries.keys()].map(keyOf) }, () => `Each key and value of ${file} is valid.\n`);
+    const { entries } = await readConfigFile(serverTable, file, serverOptionNames);
+    output.value(
+      { keys: [...entries.keys()].map((each) => keyOf(serverTable, each)) },
+      () => `Each key and value of ${file} is valid.\n`,
+    );
     return exitCodes.ok;
   },
 });
 
 /** Formats the value of an option. A secret is shown as `(set)`. */
-function textOf(name: OptionName, value: unknown): string | null {
-  return value === undefined ? null : (table[name] as Option).type.print(value);
+function textOf(name: keyof typeof serverTable, value: unknown): string | null {
+  return value === undefined ? null : (serverTable[name] as Option).type.print(value);
 }

@@ -1,10 +1,9 @@
 import { CopysetError } from '../../../base/errors.ts';
 import { sh } from '../../../base/shell.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import { printDuration } from '../../../clients/terminal/print.ts';
 import type { Terminal } from '../../../clients/terminal/terminal.ts';
 import { countDevMembers, countDevNodes, countDevSites } from '../../../contracts/admin/dev-site.ts';
-import { serverOptionNames } from '../../../server/options/table.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
 import { serverOptions } from '../../../server/server-options.ts';
 import { reachable } from '../../common/connect-s3.ts';
@@ -13,17 +12,9 @@ import type { ReadyNode } from '../dev-site/messages.ts';
 import type { FleetSize } from '../dev-site/run-fleet.ts';
 import type { RunningSite } from '../dev-site/run-group.ts';
 import type { RunningNode } from '../dev-site/run-site.ts';
+import { defineCommand, devOptionNames } from '../options.ts';
 import { runServer, withSavedAddresses } from '../serving.ts';
 import { welcome, welcomeToFleet, welcomeToGroup, welcomeToSite } from './welcome.ts';
-
-export const devOptionNames = [
-  'nodes',
-  'sites',
-  'edges',
-  'edgeBudget',
-  'restartAfterMs',
-  ...serverOptionNames,
-] as const;
 
 const volumesPerNode = 2;
 

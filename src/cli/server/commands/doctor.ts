@@ -1,11 +1,12 @@
 /** Checks the machine and the configuration, whether or not the server runs. It also writes bug reports. */
 import { open, writeFile } from 'node:fs/promises';
-import { serverOptionNames } from '../../../server/options/table.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { connectAdmin } from '../../../clients/admin/client.ts';
-import { type Call, type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
+import { type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
+import { serverOptionNames } from '../../../server/options/table.ts';
 import { serverOptions } from '../../../server/server-options.ts';
+import { type Call, defineCommand } from '../options.ts';
 import { serveDefaults } from './serve.ts';
 
 const optionNames = ['config', 'json', 'report', 'reportLog', 'adminUrl', ...serverOptionNames] as const;

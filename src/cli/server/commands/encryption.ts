@@ -5,7 +5,7 @@ import { defaultKeyName, isKeyName } from '../../../base/encryption/key-source.t
 import { type MasterKey, type MasterKeys, rotated, withNextKey } from '../../../base/encryption/master-keys.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
-import { type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, printTable } from '../../../clients/terminal/print.ts';
 import {
   changeMasterKeys,
@@ -15,6 +15,7 @@ import {
 } from '../../../store/startup/master-key-file.ts';
 import { refuseRemote } from '../../common/connect-admin.ts';
 import { describeUse, readStatus } from '../../common/key-use.ts';
+import { defineCommand } from '../options.ts';
 
 const onFile = { options: ['masterKeyFile', 'dir', 'json'], fromServerFile: ['masterKeyFile'] } as const;
 

@@ -1,12 +1,12 @@
 /** The commands that create a site with managed etcd, add nodes to it, and replace its key or its addresses. */
 import { resolve } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { keptOptionNames } from '../../../base/config/node-file.ts';
-import { refuseUnexpandedSiteKey } from '../../../contracts/options/unexpanded.ts';
 import { sh } from '../../../base/shell.ts';
-import { type Command, type CommandContext, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import { parseSiteKey } from '../../../contracts/admin/site-key.ts';
+import { refuseUnexpandedSiteKey } from '../../../contracts/options/unexpanded.ts';
 import { refuseRemote } from '../../common/connect-admin.ts';
+import { defineCommand, keptOptionNames } from '../options.ts';
 import { serveDefaults } from './serve.ts';
 
 const nodeOptions = [...keptOptionNames, 'nodeName'] as const;

@@ -1,6 +1,7 @@
 import { CopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
+import { defineCommand } from '../options.ts';
 
 const consequences = `If you accept it, garbage collection deletes the data of all objects that were written later.
 If the current catalog still exists, start the store on that instead.`;

@@ -2,11 +2,12 @@
 import { resolve } from 'node:path';
 import { CopysetError } from '../../../base/errors.ts';
 import { hasPassword } from '../../../base/text/without-passwords.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import { countDevSites, devSiteDirectory, devSiteNames } from '../../../contracts/admin/dev-site.ts';
 import { isAtEdge } from '../../common/at-edge.ts';
 import { storeFlags } from '../../common/connect-admin.ts';
 import { type Advice, adviseRecovery, type Step } from '../doctor/recovery-advice.ts';
+import { defineCommand } from '../options.ts';
 
 export const catalogRecover = defineCommand({
   name: 'catalog recover',

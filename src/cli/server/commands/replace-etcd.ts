@@ -2,10 +2,11 @@
 import { resolve } from 'node:path';
 import { deadline, systemClock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import type { AdminService } from '../../../contracts/admin/contract.ts';
 import type { recoverSite, SurveyedSite } from '../../../store/managed-etcd/recovery/recover-site.ts';
 import { refuseRemote, storeFlags } from '../../common/connect-admin.ts';
+import { defineCommand } from '../options.ts';
 
 type Source = Awaited<ReturnType<typeof recoverSite>>['source'];
 

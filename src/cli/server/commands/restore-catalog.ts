@@ -1,13 +1,14 @@
 import { resolve } from 'node:path';
-import { managedCatalog } from '../../../base/config/value.ts';
 import type { CopysetError } from '../../../base/errors.ts';
 import { sh } from '../../../base/shell.ts';
-import { defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { exitCodes } from '../../../clients/terminal/command.ts';
 import { printCount } from '../../../clients/terminal/print.ts';
 import { rootKeyOf } from '../../../contracts/options/secret-files.ts';
+import { managedCatalog } from '../../../contracts/options/values.ts';
 import { absoluteLocation, isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { RestoredCopy } from '../../../store/offline/stopped-catalog.ts';
 import { refuseRemote } from '../../common/connect-admin.ts';
+import { defineCommand } from '../options.ts';
 
 const settings = ['catalog', 'rootAccessKeyId', 'rootSecretKey', 'rootSecretKeyFile'] as const;
 

@@ -1,9 +1,9 @@
 import { resolve } from 'node:path';
 import { printAddress } from '../../../base/config/value.ts';
-import { defineCommand } from '../../../clients/terminal/command.ts';
 import type { StatusAtEdge } from '../../../contracts/admin/edge-service.ts';
 import { tlsOf } from '../../../server/server-options.ts';
 import { printAtEdge } from '../../common/at-edge.ts';
+import { defineCommand } from '../options.ts';
 import { runEdge } from '../serving.ts';
 import { serveDefaults } from './serve.ts';
 

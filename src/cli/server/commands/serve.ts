@@ -4,13 +4,12 @@
  */
 import { resolve } from 'node:path';
 import { systemClock } from '../../../base/clock.ts';
-import type { Defaults } from '../../../base/config/resolve.ts';
 import type { CopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
-import { defineCommand } from '../../../clients/terminal/command.ts';
 import { serverOptionNames } from '../../../server/options/table.ts';
 import type { RunningServer } from '../../../server/running-server.ts';
 import { serverOptions } from '../../../server/server-options.ts';
+import { type Defaults, defineCommand } from '../options.ts';
 import { runServer, withSavedAddresses } from '../serving.ts';
 
 /**

@@ -2,7 +2,6 @@
  * `copyset doctor` checks the environment that the store depends on. It works whether the server is running or stopped.
  * It changes nothing, except that it writes and deletes a small file on each disk.
  */
-
 import { toCopysetError } from '../../../base/errors.ts';
 import { libc } from '../../../base/os/libc.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';

@@ -1,5 +1,4 @@
 /** Checks that the machine has enough memory. A server that lacks it may be unable to start, so files suffice. */
-
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import { describeMemory, memoryRemedy, printGiB } from '../../../contracts/admin/describe-memory.ts';
 import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';

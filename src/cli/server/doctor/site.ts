@@ -1,10 +1,10 @@
 /** Checks what only a node of a site needs. `status` itself reports nodes that are down or cannot reach each other. */
 
-import { managedCatalog } from '../../../base/config/value.ts';
 import { counted } from '../../../base/text/counted.ts';
 import type { StoreStatus } from '../../../contracts/admin/contract.ts';
 import type { Diagnosis } from '../../../contracts/admin/diagnosis.ts';
 import type { NodeStatus } from '../../../contracts/admin/site-status.ts';
+import { managedCatalog } from '../../../contracts/options/values.ts';
 import type { ServerOptions } from '../../../server/running-server.ts';
 
 type Options = Pick<ServerOptions, 'catalog' | 'rootKey'>;

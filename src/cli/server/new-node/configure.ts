@@ -4,29 +4,28 @@ import { join } from 'node:path';
 import { parseDocument } from 'yaml';
 import { verifyChecksumLine, withChecksumLine } from '../../../base/config/checksum-line.ts';
 import { readConfigFile } from '../../../base/config/file.ts';
-import { type KeptOptionName, keptOptionNames, nodeConfigName } from '../../../base/config/node-file.ts';
-import type { Option } from '../../../base/config/option.ts';
-import { flagOf, keyOf, type OptionName, options as table } from '../../../base/config/options.ts';
-import { serverOptionNames } from '../../../server/options/table.ts';
-import type { InheritedValues } from '../../../server/options/site-settings.ts';
-import { managedCatalog } from '../../../base/config/value.ts';
-import { variableOf } from '../../../base/config/variables.ts';
+import { flagOf, keyOf, type Option, variableOf } from '../../../base/config/option.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { readTextFile } from '../../../base/text/text-file.ts';
-import type { Call } from '../../../clients/terminal/command.ts';
+import { nodeConfigName } from '../../../contracts/options/shared.ts';
+import { managedCatalog } from '../../../contracts/options/values.ts';
+import type { InheritedValues } from '../../../server/options/site-settings.ts';
+import { serverOptionNames, serverTable } from '../../../server/options/table.ts';
 import { placeMetrics } from '../../../store/offline/node-setup.ts';
 import { replacePrivateFile } from '../../../store/startup/secret-files.ts';
+import { type Call, type KeptOptionName, keptOptionNames } from '../options.ts';
 
+type OptionName = keyof typeof serverTable;
 type Given = Pick<Call<KeptOptionName>, 'options' | 'origins'>;
 
 const firstText = `# \`copyset serve\` reads this file. Flags, variables and the file of --config take precedence.
 catalog: ${managedCatalog}
 `;
 
-const print = (name: OptionName, value: unknown) => (table[name] as Option).type.print(value);
+const print = (name: OptionName, value: unknown) => (serverTable[name] as Option).type.print(value);
 
 export function isInNoFile(name: OptionName, origin: string): boolean {
-  return [flagOf(name), variableOf(name)].includes(origin);
+  return [flagOf(serverTable, name), variableOf(serverTable, name)].includes(origin);
 }
 
 /** The options that are in no file yet. */
@@ -40,11 +39,12 @@ export function chosen({ options, origins }: Given): Map<OptionName, unknown> {
 
 /** Rejects if the file `config` would silently override one of these options when the server starts. */
 export async function checkConfiguration(given: Given, config: string | undefined): Promise<void> {
-  const file = config === undefined ? undefined : await readConfigFile(config, serverOptionNames);
+  const file = config === undefined ? undefined : await readConfigFile(serverTable, config, serverOptionNames);
   for (const [name, value] of chosen(given)) {
     const entry = file?.entries.get(name);
     if (entry === undefined || print(name, entry.value) === print(name, value)) continue;
-    const problem = `${config}:${entry.line} sets \`${keyOf(name)}\`, which would override ${print(name, value)}`;
+    const key = keyOf(serverTable, name);
+    const problem = `${config}:${entry.line} sets \`${key}\`, which would override ${print(name, value)}`;
     throw new CopysetError('request.invalid', `${problem}. Remove it from that file`);
   }
 }
@@ -63,9 +63,9 @@ export async function writeConfiguration(
   if (metricsListen !== undefined) values.set('metricsListen', metricsListen);
   const path = join(directory, nodeConfigName);
   const document = parseDocument(verifyChecksumLine(existsSync(path) ? await readTextFile(path) : firstText, path));
-  for (const [name, value] of values) document.set(keyOf(name), print(name, value));
+  for (const [name, value] of values) document.set(keyOf(serverTable, name), print(name, value));
   // `print` would leave out the passwords in URLs.
   for (const [name, value] of Object.entries(inherited) as [OptionName, unknown][])
-    document.set(keyOf(name), typeof value === 'number' ? print(name, value) : value);
+    document.set(keyOf(serverTable, name), typeof value === 'number' ? print(name, value) : value);
   await replacePrivateFile(directory, nodeConfigName, withChecksumLine(document.toString({ lineWidth: 0 })));
 }

@@ -4,13 +4,13 @@ import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { readConfigFile } from '../../../base/config/file.ts';
-import { nodeConfigName } from '../../../base/config/node-file.ts';
-import { keyOf } from '../../../base/config/options.ts';
+import { keyOf } from '../../../base/config/option.ts';
 import { resolveOptions } from '../../../base/config/resolve.ts';
-import { serverOptionNames } from '../../../server/options/table.ts';
-import { comparedSettings, type InheritedValues, inheritedNames } from '../../../server/options/site-settings.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { nodeConfigName } from '../../../contracts/options/shared.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
+import { comparedSettings, type InheritedValues, inheritedNames } from '../../../server/options/site-settings.ts';
+import { serverOptionNames, serverTable } from '../../../server/options/table.ts';
 import { actAs, type FileOwner } from '../../../store/startup/directory/file-owner.ts';
 import { defaultMasterKeyFile } from '../../../store/startup/master-key-file.ts';
 import { serveDefaults } from '../commands/serve.ts';
@@ -30,7 +30,7 @@ export type Inheritance = {
 /** Reads the files that the server will read. The variables of this shell do not count, because it will lack them. */
 export async function readOwnSettings(place: Place, given: InheritedValues): Promise<OwnSettings> {
   const paths = [join(place.directory, nodeConfigName), place.config ?? ''].filter((path) => existsSync(path));
-  const files = await Promise.all(paths.map((path) => readConfigFile(path, serverOptionNames)));
+  const files = await Promise.all(paths.map((path) => readConfigFile(serverTable, path, serverOptionNames)));
   const entries = files.flatMap((file) => [...file.entries].map(([name, { value }]) => [name, value]));
   return { ...place, values: { ...Object.fromEntries(entries), ...given } };
 }
@@ -43,7 +43,7 @@ export async function refuseMissingFiles(own: OwnSettings, files: InheritedValue
     const path = files[name] as string;
     await open(path).then(
       (file) => file.close(),
-      () => missing.push(`${path} (${keyOf(name)})`),
+      () => missing.push(`${path} (${keyOf(serverTable, name)})`),
     );
   }
   if (missing.length === 0) return;
@@ -61,7 +61,7 @@ export function firstSettings({ values }: OwnSettings): InheritedValues {
 
 export function inherit(own: OwnSettings, site: SiteOffer): Inheritance {
   const { settings, defaultMasterKey } = site;
-  const defaults = resolveOptions(inheritedNames, {}, {}, { defaults: serveDefaults });
+  const defaults = resolveOptions(serverTable, inheritedNames, { defaults: serveDefaults });
   const names = namesToTake(own, settings).filter((name) => !isDeepStrictEqual(settings[name], defaults[name]));
   const values: InheritedValues = Object.fromEntries(names.map((name) => [name, settings[name]]));
   const there = comparedSettings(settings);
@@ -75,7 +75,7 @@ export function inherit(own: OwnSettings, site: SiteOffer): Inheritance {
     );
   if (values.backupUrl !== undefined && !isUrl(values.backupUrl) && !existsSync(values.backupUrl))
     warnings.push(`Any node may make the backups, so mount ${values.backupUrl} on this machine too.`);
-  return { values, keys: names.map(keyOf), warnings };
+  return { values, keys: names.map((each) => keyOf(serverTable, each)), warnings };
 }
 
 function namesToTake(own: OwnSettings, offered: InheritedValues): Name[] {

@@ -1,4 +1,5 @@
 /** Finds and starts the systemd service of the package. */
+
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
@@ -7,7 +8,7 @@ import { systemClock } from '../../../base/clock.ts';
 import { readConfigFile } from '../../../base/config/file.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import { connectAdmin } from '../../../clients/admin/client.ts';
-import { serverOptionNames } from '../../../server/options/table.ts';
+import { serverOptionNames, serverTable } from '../../../server/options/table.ts';
 import type { FileOwner } from '../../../store/startup/directory/file-owner.ts';
 
 export type Service = { readonly config: string; readonly user: FileOwner; readonly canStart: boolean };
@@ -22,7 +23,7 @@ const retryMs = 250;
 export async function serviceOf(directory: string): Promise<Service | undefined> {
   const isInstalled = existsSync(config) && unitFolders.some((folder) => existsSync(`${folder}/copyset.service`));
   if (!isInstalled || process.geteuid?.() !== 0) return undefined;
-  const configured = (await readConfigFile(config, serverOptionNames)).entries.get('dir')?.value;
+  const configured = (await readConfigFile(serverTable, config, serverOptionNames)).entries.get('dir')?.value;
   if (typeof configured !== 'string' || resolve(configured) !== directory) return undefined;
   const idOf = async (flag: string) => Number(await output('id', [flag, 'copyset']));
   const user = { uid: await idOf('-u'), gid: await idOf('-g') };

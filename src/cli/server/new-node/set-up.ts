@@ -1,25 +1,24 @@
 /** The work of `node init` and `node join`. It is loaded on demand, because etcd's libraries delay every command. */
-
 import { join, resolve } from 'node:path';
 import { present } from '../../../base/assert.ts';
-import { type KeptOptionName, nodeConfigName } from '../../../base/config/node-file.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { isLoopback } from '../../../base/net/loopback.ts';
 import { hostOf } from '../../../base/net/own-address.ts';
 import { sh } from '../../../base/shell.ts';
-import type { Call, CommandContext } from '../../../clients/terminal/command.ts';
+import type { CommandContext } from '../../../clients/terminal/command.ts';
 import { printCount } from '../../../clients/terminal/print.ts';
 import { pathsOf } from '../../../contracts/options/initial-volumes.ts';
 import { rootKeyOf } from '../../../contracts/options/secret-files.ts';
+import { nodeConfigName } from '../../../contracts/options/shared.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { InheritedValues } from '../../../server/options/site-settings.ts';
 import { urlOf } from '../../../server/url.ts';
-import type { InitOptions } from '../../../store/managed-etcd/admission/init-site.ts';
-import { initSite, type NewSite } from '../../../store/managed-etcd/admission/init-site.ts';
+import { type InitOptions, initSite, type NewSite } from '../../../store/managed-etcd/admission/init-site.ts';
 import { parseInvitation } from '../../../store/managed-etcd/admission/invitation.ts';
 import { type JoinOptions, joinSite } from '../../../store/managed-etcd/admission/join-site.ts';
 import { wouldForgetCopies } from '../../../store/offline/node-setup.ts';
 import { fileOwnerBelowRoot, makeDirectoryFor } from '../../../store/startup/directory/file-owner.ts';
+import type { Call, KeptOptionName } from '../options.ts';
 import { checkConfiguration, chosen, isInNoFile, writeConfiguration } from './configure.ts';
 import {
   firstSettings,

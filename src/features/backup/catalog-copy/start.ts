@@ -1,11 +1,11 @@
 /** Connects the copies of the catalog in volumes to a starting server. */
 import { join } from 'node:path';
 import { systemClock } from '../../../base/clock.ts';
-import { managedCatalog } from '../../../base/config/value.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import type { CatalogCopyStatus } from '../../../contracts/admin/old-catalog.ts';
+import { managedCatalog } from '../../../contracts/options/values.ts';
 import type { Feature, Host } from '../../../store/admin/feature.ts';
 import type { CatalogHistory } from '../../../store/maintenance/catalog-history.ts';
 import { CatalogCopies } from './copies.ts';

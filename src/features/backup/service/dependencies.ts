@@ -12,7 +12,7 @@ import type { AddBucket } from '../restore-bucket.ts';
 import type { Retention } from '../retention.ts';
 import type { Repositories } from './repositories.ts';
 
-/** The options of the same names, which config/backup-options.ts explains. */
+/** The options of the same names, which ../options.ts explains. */
 export type BackupSettings = {
   readonly backupUrl?: string | undefined;
   /** The content of the key file. */

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { backupOptions } from '../../../base/config/backup-options.ts';
+import { backupOptions } from '../options.ts';
 import { backupDueMs, drillDueMs, isBackupDue, isOverdue, isPruningDue, withoutFutureDates } from './schedule.ts';
 
 const at = (time: string) => Date.parse(`2026-12-${time}Z`);

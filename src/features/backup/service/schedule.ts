@@ -4,8 +4,8 @@
  */
 
 import { maxNodeSkewMs } from '../../../base/clock.ts';
-import { nextInSchedule } from '../../../base/config/backup-options.ts';
 import { dayMs } from '../../../base/units.ts';
+import { nextInSchedule } from '../options.ts';
 import type { BackupRun } from './run-records.ts';
 
 const minuteMs = 60_000;

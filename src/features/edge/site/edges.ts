@@ -6,11 +6,12 @@
 import type { Forward } from '../../../api/s3/forwarded-request.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex, totalBytes, utf8 } from '../../../base/bytes.ts';
-import { nodeName, readValue } from '../../../base/config/value.ts';
+import { readValue } from '../../../base/config/value.ts';
 import { CopysetError, throwIfBug, unlessNotFound } from '../../../base/errors.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { EdgeGrant, EdgeService, EdgeStatus, NewEdge } from '../../../contracts/admin/edge-service.ts';
 import { throwIfUnconfirmed } from '../../../contracts/admin/unconfirmed-sites.ts';
+import { nodeName } from '../../../contracts/options/values.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
 import { type Credentials, edgeOfKey, SecretBox } from '../../../store/access/credentials.ts';
 import {

@@ -2,12 +2,12 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex } from '../../../base/bytes.ts';
-import { nodeName } from '../../../base/config/value.ts';
 import { agreeOnKey, publicKeyOf } from '../../../base/encryption/key-agreement.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
 import { cmd } from '../../../base/shell.ts';
 import type { GroupService, SiteInvitation } from '../../../contracts/admin/group-service.ts';
+import { nodeName } from '../../../contracts/options/values.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
 import { rootKeyIdOf } from '../../../store/access/data-key.ts';
 import {

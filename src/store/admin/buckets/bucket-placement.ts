@@ -1,10 +1,9 @@
 /** Chooses the placement class of a bucket: its copies or its erasure code, and the kinds of volumes that store it. */
-
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { storageKind } from '../../../base/config/value.ts';
 import { CopysetError, needsForce } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import type { NewBucket, NewPlacement, PlacementProgress, UsableSpace } from '../../../contracts/admin/contract.ts';
+import { storageKind } from '../../../contracts/options/values.ts';
 import { checkBucketName, refuseReservedName } from '../../../contracts/s3/names.ts';
 import {
   codedClassId,

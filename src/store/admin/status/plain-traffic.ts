@@ -1,8 +1,9 @@
 /** Tells a site that `node init` has not given TLS, such as an older one, how to encrypt its traffic. */
-import { notSet } from '../../../server/options/site-settings.ts';
+
 import { isLoopback } from '../../../base/net/loopback.ts';
 import { hostOf } from '../../../base/net/own-address.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
+import { notSet } from '../../../contracts/options/scope.ts';
 import type { ServiceDependencies } from '../service-dependencies.ts';
 
 /**

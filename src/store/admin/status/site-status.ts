@@ -1,6 +1,5 @@
 /** The part of `status` that describes the nodes of a site. */
 
-import { defaultBalancerWeight } from '../../../base/config/balancer-options.ts';
 import { sh } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { describeAbsence, leftOutIssue } from '../../../contracts/admin/causes.ts';
@@ -8,6 +7,7 @@ import type { VolumeStatus } from '../../../contracts/admin/contract.ts';
 import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
 import type { BalancedNode } from '../../../contracts/admin/node-service.ts';
 import type { Backend, NodeStatus } from '../../../contracts/admin/site-status.ts';
+import { defaultBalancerWeight } from '../../../contracts/options/values.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import type { NodeState } from '../../catalog/nodes.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';

@@ -1,14 +1,15 @@
 /** The site's side of `node invite` and `node join`. Admitting a node never changes the members of etcd. */
+
 import { timingSafeEqual } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { address as addressType, nodeName } from '../../../base/config/value.ts';
+import { address as addressType } from '../../../base/config/value.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { failureOf, runAudited } from '../../../base/observe/audit.ts';
 import { systemRandom } from '../../../base/random.ts';
-import { filesAmong, type InheritedValues } from '../../../server/options/site-settings.ts';
+import { nodeName } from '../../../contracts/options/values.ts';
 import { readSiteState } from '../../catalog/nodes.ts';
 import { changeSiteRecord, readSiteRecord, type SiteNode, type SiteRecord } from '../../catalog/records/site.ts';
 import { allVolumes, volumeCodec } from '../../catalog/records/volume-entry.ts';
@@ -20,7 +21,16 @@ import { defaultMasterKeyFile } from '../../startup/master-key-file.ts';
 import { invitationSecret } from '../../startup/site/site-key.ts';
 import type { ManagedNode, ServingStore } from '../managed-node.ts';
 import { openEntrance } from '../site-calls.ts';
-import { type Admission, type Application, admitCall, inviteCall, type Offer, offerCall, type Proof } from './calls.ts';
+import {
+  type Admission,
+  type Application,
+  admitCall,
+  inviteCall,
+  type Offer,
+  type OptionValues,
+  offerCall,
+  type Proof,
+} from './calls.ts';
 import {
   hasExpired,
   howToInvite,
@@ -32,19 +42,26 @@ import {
 import { nameApplicant } from './name-applicant.ts';
 import { blockedPorts } from './port-checks.ts';
 
+export type Inherited = {
+  /** What a joining node inherits from this one. */
+  readonly siteSettings?: OptionValues;
+  /** Those of `siteSettings` that name files. */
+  readonly siteFiles?: OptionValues;
+};
+
 type Check = (record: SiteRecord, proof: Proof) => void;
 type Admitting = {
   readonly node: ManagedNode;
   readonly store: ServingStore;
   readonly check: Check;
-  readonly settings: InheritedValues;
+  readonly inherited: Inherited;
 };
 
 /** Opens the node port to the current invitation. Until the store serves, callers learn only that they must wait. */
-export function answerApplicants(node: ManagedNode, settings: InheritedValues = {}): void {
+export function answerApplicants(node: ManagedNode, inherited: Inherited): void {
   const handlersWith = (who: string, check: Check): RpcHandlers => {
     const admitting = (): Admitting => {
-      if (node.store !== undefined) return { node, store: node.store, check, settings };
+      if (node.store !== undefined) return { node, store: node.store, check, inherited };
       throw new CopysetError('busy', `node ${node.self.name} is starting, or waits for its catalog`);
     };
     return {
@@ -99,7 +116,7 @@ async function invite(node: ManagedNode, call: CallOptions): Promise<Invited> {
   );
 }
 
-async function offer({ node, store, check, settings }: Admitting, proof: Proof, call: CallOptions): Promise<Offer> {
+async function offer({ node, store, check, inherited }: Admitting, proof: Proof, call: CallOptions): Promise<Offer> {
   const record = await readSiteRecord(store.kv, call);
   check(record, proof);
   const live = await liveNames(store.kv, call);
@@ -114,7 +131,7 @@ async function offer({ node, store, check, settings }: Admitting, proof: Proof, 
     cluster: node.file.cluster,
     etcdVersion: node.program.version,
     ports: open,
-    files: filesAmong(settings),
+    files: inherited.siteFiles ?? {},
   };
 }
 
@@ -169,7 +186,7 @@ async function admit(admitting: Admitting, application: Application, call: CallO
   node.log.info('Admitted a node to the site.', { node: self.name, address: self.address });
   const { cluster, voters } = node.file;
   const keys = { siteKey: node.siteKey, rootKey: store.rootKey() };
-  const { settings } = admitting;
+  const { siteSettings: settings = {} } = admitting.inherited;
   const masterKey = defaultMasterKeyFile(node.directory);
   const defaultMasterKey = settings.masterKeyFile === undefined && existsSync(masterKey) ? masterKey : undefined;
   return { self, cluster, voters, record, ...keys, settings, defaultMasterKey, hasDisks: known.disks.has(self.name) };

@@ -1,7 +1,6 @@
 /** The calls with which a machine joins a site. join-site.ts has the steps. */
 
 import type { StoreId, VolumeId } from '../../../contracts/storage/ids.ts';
-import type { InheritedValues } from '../../../server/options/site-settings.ts';
 import type { AccessKey } from '../../access/credentials.ts';
 import type { NodeAddresses } from '../../catalog/records/site.ts';
 import { jsonOperation } from '../../rpc/rpc.ts';
@@ -12,6 +11,9 @@ import type { Invited } from './invitation.ts';
 /** The invitation's key in hex. It is checked for each call, because a connection can outlast its invitation. */
 export type Proof = { readonly invitation?: string | undefined };
 
+/** Options of the server, by their names. The store passes them on without knowing them. */
+export type OptionValues = Readonly<Record<string, unknown>>;
+
 export type Offer = {
   readonly storeId: StoreId;
   readonly etcdVersion: string;
@@ -20,7 +22,7 @@ export type Offer = {
   /** The ports of the site that are open now, each as `host:port`. The new node must reach all of them. */
   readonly ports: readonly string[];
   /** The options that name files. The others can contain passwords, and so come with the audited admission. */
-  readonly files: InheritedValues;
+  readonly files: OptionValues;
 };
 
 export type Applicant = NodeLabels & {
@@ -43,7 +45,7 @@ export type Admission = Pick<SiteFile, 'self' | 'cluster' | 'voters' | 'record'>
   readonly rootKey: AccessKey;
   /** Whether the site counts any disks as this node's. */
   readonly hasDisks: boolean;
-  readonly settings: InheritedValues;
+  readonly settings: OptionValues;
   /** The master key file that the admitting node has at its default place, if any. */
   readonly defaultMasterKey: string | undefined;
 };

@@ -15,13 +15,13 @@ import { join } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { refuseUnexpandedSecret } from '../../../contracts/options/unexpanded.ts';
-import { managedCatalog } from '../../../base/config/value.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
 import type { JobProgress } from '../../../contracts/admin/contract.ts';
 import { newSiteKey } from '../../../contracts/admin/site-key.ts';
+import { refuseUnexpandedSecret } from '../../../contracts/options/unexpanded.ts';
+import { managedCatalog } from '../../../contracts/options/values.ts';
 import type { AccessKey } from '../../access/credentials.ts';
 import { findSiteRecord, type SiteNode, writeSiteRecord } from '../../catalog/records/site.ts';
 import { defaultName } from '../../cluster/open-node.ts';
@@ -43,7 +43,14 @@ import { type EtcdHost, hasMemberData, runEtcd } from '../etcd-process.ts';
 import { type EtcdProgram, findEtcd } from '../etcd-program.ts';
 import { foundCluster, untilAnswering } from '../found-cluster.ts';
 import { lockSiteFile } from '../managed-node.ts';
-import { checkDisks, checkPorts, type Found, inspectDirectory, type NewNode, refuseRunningServer } from './check-machine.ts';
+import {
+  checkDisks,
+  checkPorts,
+  type Found,
+  inspectDirectory,
+  type NewNode,
+  refuseRunningServer,
+} from './check-machine.ts';
 import { type Invited, newInvitation, printInvitation } from './invitation.ts';
 
 export type InitOptions = NewNode &

@@ -2,10 +2,10 @@
 import { rename, rm } from 'node:fs/promises';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { managedCatalog } from '../../../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
+import { managedCatalog } from '../../../contracts/options/values.ts';
 import { firstCheckedLevel } from '../../../contracts/storage/format-level.ts';
 import { newId, type ProcessId } from '../../../contracts/storage/ids.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';

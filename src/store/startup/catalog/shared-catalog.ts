@@ -1,13 +1,13 @@
 /** The catalog in PostgreSQL or etcd, which the nodes of a site share. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { managedCatalog } from '../../../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { sh } from '../../../base/shell.ts';
 import type { Wrapper } from '../../../base/wrapper.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
+import { managedCatalog } from '../../../contracts/options/values.ts';
 import { newId, type ProcessId } from '../../../contracts/storage/ids.ts';
 import { type LockOptions, lockCatalog } from '../../catalog/catalog-lock.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';

@@ -1,8 +1,9 @@
 /** Verifies the records of any catalog as a job, and says what to do about damage. */
-import { managedCatalog } from '../../../base/config/value.ts';
+
 import { CopysetError } from '../../../base/errors.ts';
 import type { JobControl } from '../../../base/jobs/jobs.ts';
 import { memberRemedy } from '../../../contracts/admin/catalog-database.ts';
+import { managedCatalog } from '../../../contracts/options/values.ts';
 import type { Kv } from '../../kv/kv.ts';
 import type { Verification } from '../../kv/verification.ts';
 import { socketScheme } from './catalog-url.ts';

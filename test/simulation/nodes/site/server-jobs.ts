@@ -9,9 +9,7 @@
  * - backups and copies of the catalog, which do nothing with PostgreSQL and default options;
  * - scrapes of the metrics, and the keep-alive frames of connections.
  */
-
 import { steadyClock } from '../../../../src/base/clock.ts';
-import { repairOptions } from '../../../../src/base/config/repair-options.ts';
 import { CopysetError } from '../../../../src/base/errors.ts';
 import type { JobRunner } from '../../../../src/base/jobs/runner.ts';
 import type { Log } from '../../../../src/base/observe/log.ts';
@@ -40,6 +38,7 @@ import type { StoreDate } from '../../../../src/store/maintenance/store-date.ts'
 import { createObjectStore } from '../../../../src/store/object/object-store.ts';
 import { meteredKv, volumeMeter } from '../../../../src/store/runtime/metered.ts';
 import { startDate } from '../../../../src/store/runtime/start-date.ts';
+import { storeOptions } from '../../../../src/store/startup/options.ts';
 import type { Volume } from '../../../../src/store/volume/volume.ts';
 import type { Process } from '../process.ts';
 
@@ -53,8 +52,8 @@ export type Production = {
 
 /** The defaults of `copyset serve`. */
 export const productionDefaults: Production = {
-  collectPeriodMs: repairOptions.collectPeriodMs.default,
-  scrubPeriodMs: repairOptions.scrubPeriodMs.default,
+  collectPeriodMs: storeOptions.collectPeriodMs.default,
+  scrubPeriodMs: storeOptions.scrubPeriodMs.default,
   lostAfterMs: 600_000,
   nodeLostAfterMs: 600_000,
 };
@@ -74,7 +73,7 @@ type Started = Opened &
     readonly background: BackgroundJobs;
   };
 
-const warnAfterMs = repairOptions.warnAfterMs.default;
+const warnAfterMs = storeOptions.warnAfterMs.default;
 
 export class ServerJobs {
   /** The node's addresses for load balancers. They have a realistic length, because every heartbeat repeats them. */

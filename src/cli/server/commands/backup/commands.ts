@@ -3,7 +3,7 @@
 import { systemClock } from '../../../../base/clock.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import { counted } from '../../../../base/text/counted.ts';
-import { type Command, defineCommand, exitCodes } from '../../../../clients/terminal/command.ts';
+import { type Command, exitCodes } from '../../../../clients/terminal/command.ts';
 import {
   choiceOf,
   choiceOptions,
@@ -14,6 +14,7 @@ import {
 } from '../../../common/backup-arguments.ts';
 import { snapshotColumns } from '../../../common/backup-status.ts';
 import { followBackupJob } from '../../../common/follow-backup.ts';
+import { defineCommand } from '../../options.ts';
 import { showContents } from './contents.ts';
 import { backupRestore } from './restore.ts';
 

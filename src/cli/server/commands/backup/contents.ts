@@ -2,11 +2,11 @@
 
 import { systemClock } from '../../../../base/clock.ts';
 import { CopysetError } from '../../../../base/errors.ts';
-import type { Call } from '../../../../clients/terminal/command.ts';
 import { type Column, type Output, printBytes, printCount } from '../../../../clients/terminal/print.ts';
 import type { SavedBucket, SavedObject } from '../../../../features/backup/contents.ts';
 import { choiceOf, complete, locationOf } from '../../../common/backup-arguments.ts';
 import { parseS3Location } from '../../../common/s3-location.ts';
+import type { Call } from '../../options.ts';
 
 const bucketColumns: readonly Column<SavedBucket>[] = [
   { head: 'BUCKET', cell: ({ bucket }) => bucket },

@@ -4,17 +4,19 @@
  */
 
 import { systemClock } from '../../../../base/clock.ts';
-import { flagOf } from '../../../../base/config/options.ts';
+import { flagOf } from '../../../../base/config/option.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
 import { cmd } from '../../../../base/shell.ts';
 import { printUrl } from '../../../../base/text/without-passwords.ts';
-import { type Call, type CommandContext, defineCommand, type ExitCode } from '../../../../clients/terminal/command.ts';
+import type { CommandContext, ExitCode } from '../../../../clients/terminal/command.ts';
 import type { RestoreRequest } from '../../../../contracts/admin/backup-service.ts';
 import type { AdminService } from '../../../../contracts/admin/contract.ts';
+import { serverTable } from '../../../../server/options/table.ts';
 import { choiceOf, choiceOptions, complete, keyOptions, locationOf } from '../../../common/backup-arguments.ts';
 import { catchInterrupts } from '../../../common/catch-interrupts.ts';
 import { followBackupJob } from '../../../common/follow-backup.ts';
 import { parseBucket, parseS3Location } from '../../../common/s3-location.ts';
+import { type Call, defineCommand } from '../../options.ts';
 
 /** The options of `serve` that shape a new store. Those of its listeners, caches and sites are never used here. */
 const storeOptions = [
@@ -122,7 +124,7 @@ function nextSteps({ options, origins }: RestoreCall, keyFlags: readonly string[
     kmsTokenFile,
   };
   const flags = Object.entries(given).flatMap(([name, value]) =>
-    value === undefined ? [] : [flagOf(name as keyof typeof given), value],
+    value === undefined ? [] : [flagOf(serverTable, name as keyof typeof given), value],
   );
   const file = /^(.*):\d+$/.exec(origins.dir)?.[1];
   const words = [...(file === undefined ? flags : ['--config', file]), ...keyFlags];

@@ -1,14 +1,15 @@
 /** Says which options of the server are set. It shows only numbers, switches and the choices that the help lists. */
+
 import type { Option } from '../../../../base/config/option.ts';
-import { keyOf, options } from '../../../../base/config/options.ts';
+import { keyOf } from '../../../../base/config/option.ts';
 import type { Origins } from '../../../../base/config/resolve.ts';
-import { type ServerValues, serverOptionNames } from '../../../../server/options/table.ts';
+import { type ServerValues, serverOptionNames, serverTable } from '../../../../server/options/table.ts';
 
 export type Configuration = { readonly values: ServerValues; readonly origins: Origins<keyof ServerValues> };
 
 export function allowedOptions({ values, origins }: Configuration): Record<string, string> {
   const given = serverOptionNames.filter((name) => origins[name] !== 'default');
-  return Object.fromEntries(given.map((name) => [keyOf(name), describe(options[name], values[name])]));
+  return Object.fromEntries(given.map((name) => [keyOf(serverTable, name), describe(serverTable[name], values[name])]));
 }
 
 function describe({ type }: Option, value: unknown): string {

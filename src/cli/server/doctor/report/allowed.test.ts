@@ -4,10 +4,9 @@ import { expect, test } from 'vitest';
 import generated from '../../../../api/admin/http/generated/results.json' with { type: 'json' };
 import { systemClock } from '../../../../base/clock.ts';
 import type { Option } from '../../../../base/config/option.ts';
-import { options } from '../../../../base/config/options.ts';
 import { auditLine } from '../../../../base/observe/audit.ts';
 import { createLog } from '../../../../base/observe/log.ts';
-import { serverOptionNames } from '../../../../server/options/table.ts';
+import { serverOptionNames, serverTable } from '../../../../server/options/table.ts';
 import { allowedLog } from './allowed-log.ts';
 import { allowedOptions, type Configuration } from './allowed-options.ts';
 import { AllowedResults } from './allowed-results.ts';
@@ -56,7 +55,7 @@ test('no option of the server lets a text through', () => {
   const origins = Object.fromEntries(serverOptionNames.map((name) => [name, '/canary.yaml:1']));
   for (const text of ['canary', 'canary:1', 'postgres://canary', 'redis://canary', 'canary=https://canary']) {
     const read = ({ type }: Option) => type.read(text);
-    const values = Object.fromEntries(serverOptionNames.map((name) => [name, read(options[name])]));
+    const values = Object.fromEntries(serverOptionNames.map((name) => [name, read(serverTable[name])]));
     const described = allowedOptions({ values, origins } as Configuration);
     expect(Object.keys(described)).toHaveLength(serverOptionNames.length);
     expect(JSON.stringify(described)).not.toContain('canary');

@@ -8,7 +8,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
 import { resolveWithOrigins } from '../../../../base/config/resolve.ts';
 import { connectAdmin } from '../../../../clients/admin/client.ts';
-import { serverOptionNames } from '../../../../server/options/table.ts';
+import { serverOptionNames, serverTable } from '../../../../server/options/table.ts';
 import { collectReport } from './report.ts';
 
 test('a check that hangs is named, and the later checks still run', async () => {
@@ -24,7 +24,7 @@ test('a check that hangs is named, and the later checks still run', async () => 
     COPYSET_HUB_BUCKET: 'mirror',
     COPYSET_HUB_REPOSITORIES: 'owner/*',
   };
-  const configuration = resolveWithOrigins(serverOptionNames, { dir }, environment);
+  const configuration = resolveWithOrigins(serverTable, serverOptionNames, { given: { dir }, environment });
   const { checks } = parse(await collectReport({ admin: connectAdmin(dir), configuration, timeoutMs: 1_000 }));
   const fix = 'Look for a disk or a service that does not answer.';
   expect(checks).toContainEqual({

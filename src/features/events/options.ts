@@ -1,6 +1,7 @@
-/** The part of the table of options (options.ts) for event notifications. */
-import { option, optional } from './option.ts';
-import { integer, nodeName, path, splitList, type ValueType } from './value.ts';
+import { integer, path, splitList, type ValueType } from '../../base/config/value.ts';
+import { scoped } from '../../contracts/options/scope.ts';
+import { inTopic } from '../../contracts/options/topics.ts';
+import { nodeName } from '../../contracts/options/values.ts';
 
 export type WebhookSpec = { readonly name: string; readonly url: string };
 
@@ -33,15 +34,19 @@ function validate(specs: readonly WebhookSpec[]): readonly WebhookSpec[] | undef
   return names.size === specs.length && specs.length <= maxWebhooks ? specs : undefined;
 }
 
-export const eventOptions = {
-  webhooks: option(webhooks, [], 'where buckets may send their events; the same for all nodes and sites'),
-  webhookSecrets: optional(
+export const eventOptions = inTopic('Events', {
+  webhooks: scoped('site').option(
+    webhooks,
+    [],
+    'where buckets may send their events; the same for all nodes and sites',
+  ),
+  webhookSecrets: scoped('file').optional(
     path,
     "directory with each webhook's signing secret, in a file of its name; one machine creates them by default",
   ),
-  maxWaitingEvents: option(
+  maxWaitingEvents: scoped('site').option(
     integer(10, 1_000_000),
     100_000,
     'most events that wait for one webhook; beyond that, the oldest are dropped',
   ),
-} as const;
+});

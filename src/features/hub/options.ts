@@ -1,6 +1,6 @@
-/** The part of the table of options (options.ts) for the Hub API and its mirror. */
-import { option, optional } from './option.ts';
-import { anyText, duration, list, oneOf, path, type ValueType } from './value.ts';
+import { anyText, duration, list, oneOf, path, type ValueType } from '../../base/config/value.ts';
+import { scoped } from '../../contracts/options/scope.ts';
+import { inTopic } from '../../contracts/options/topics.ts';
 
 /** `status` and clients see the URL, so it must not contain a password. */
 const hubUrl: ValueType<string> = {
@@ -25,29 +25,39 @@ const namespacePattern: ValueType<string> = {
   print: String,
 };
 
-export const hubOptions = {
-  hubApi: option(oneOf('on', 'off'), 'on', 'serve the Hugging Face Hub API at `/_hf/BUCKET` on the S3 port'),
-  hubApiBuckets: option(
+export const hubOptions = inTopic('Machine learning', {
+  hubApi: scoped('site').option(
+    oneOf('on', 'off'),
+    'on',
+    'serve the Hugging Face Hub API at `/_hf/BUCKET` on the S3 port',
+  ),
+  hubApiBuckets: scoped('site').option(
     list(anyText('BUCKET')),
     [],
     'the only buckets for which the Hub API is served; by default all',
   ),
-  hubUpstream: optional(hubUrl, 'hub from which missing models and data sets are fetched: `https://huggingface.co`'),
-  hubTokenFile: optional(path, 'file with the token for `hub-upstream`; private and gated repositories need one'),
-  hubTokenNamespaces: option(
+  hubUpstream: scoped('site').optional(
+    hubUrl,
+    'hub from which missing models and data sets are fetched: `https://huggingface.co`',
+  ),
+  hubTokenFile: scoped('file').optional(
+    path,
+    'file with the token for `hub-upstream`; private and gated repositories need one',
+  ),
+  hubTokenNamespaces: scoped('site').option(
     list(namespacePattern),
     [],
     'the only namespaces for which the token is sent to `hub-upstream`, such as `meta-llama` or `lab-*`',
   ),
-  hubBucket: option(anyText('BUCKET'), 'hub', 'the bucket that mirrors `hub-upstream`'),
-  hubRepositories: option(
+  hubBucket: scoped('site').option(anyText('BUCKET'), 'hub', 'the bucket that mirrors `hub-upstream`'),
+  hubRepositories: scoped('site').option(
     list(repositoryPattern),
     [],
     'repositories that may be fetched, such as `meta-llama/*` or `datasets/*/*`; by default all',
   ),
-  hubRefreshMs: option(
+  hubRefreshMs: scoped('site').option(
     duration(0, 30 * 86_400_000),
     60_000,
     'how long a mirrored branch is served before `hub-upstream` is asked for its current commit',
   ),
-} as const;
+});

@@ -1,8 +1,9 @@
-/** The part of the table of options (options.ts) for `copyset plan`. */
-import { option, optional } from './option.ts';
-import { anyText, integer, list, oneOf, path, switchValue } from './value.ts';
+/** The options of `copyset plan`. */
+import { option, optional } from '../src/base/config/option.ts';
+import { anyText, integer, list, oneOf, path, switchValue } from '../src/base/config/value.ts';
+import { inTopic } from '../src/contracts/options/topics.ts';
 
-export const planOptions = {
+export const planOptions = inTopic('Capacity planning', {
   data: optional(anyText('SIZE'), 'data to plan for, without replicas: `3PB`'),
   growth: optional(anyText('RATE'), 'how fast the data grows: `2TB/day` or `30%/year`'),
   disk: optional(anyText('SIZE'), 'size of a disk: `20TB`'),
@@ -16,4 +17,4 @@ export const planOptions = {
   set: option(list(anyText('NAME=VALUE')), [], 'other inputs of the planner; `plan --details` lists them'),
   live: option(switchValue, false, 'use the disks, data and latencies of the running store'),
   out: optional(path, 'directory for plots, created if missing'),
-};
+});

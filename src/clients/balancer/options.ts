@@ -1,9 +1,7 @@
-/** The part of the table of options (options.ts) for load balancers. */
-import { isIP } from 'node:net';
-import { option, optional } from './option.ts';
+/** The options of `copyset balancer`. */
+import { option, optional } from '../../base/config/option.ts';
 import {
   address,
-  addressRange,
   anyText,
   hostName,
   integer,
@@ -12,17 +10,8 @@ import {
   path,
   switchValue,
   type ValueType,
-} from './value.ts';
-
-/** HAProxy allows no weight above 256. */
-export const balancerWeight = integer(1, 256);
-export const defaultBalancerWeight = 100;
-
-const host: ValueType<string> = {
-  form: 'HOST',
-  read: (text) => (isIP(text) === 0 ? hostName.read(text) : text),
-  print: String,
-};
+} from '../../base/config/value.ts';
+import { inTopic } from '../../contracts/options/topics.ts';
 
 const interfaceName: ValueType<string> = {
   form: 'NAME',
@@ -37,21 +26,7 @@ const checkedBucket: ValueType<string> = {
   print: String,
 };
 
-export const balancerOptions = {
-  trustedProxies: option(
-    list(addressRange),
-    [],
-    'proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` tell policies and the audit log who the client is',
-  ),
-  balancerWeight: option(
-    balancerWeight,
-    defaultBalancerWeight,
-    'share of the requests that `copyset balancer` gives this node, relative to the others',
-  ),
-  balancerHost: optional(
-    host,
-    'where load balancers reach this node if it listens at 0.0.0.0; by default where other nodes do',
-  ),
+export const balancerOptions = inTopic('Load balancers', {
   balancerListen: {
     ...optional(address, 'address for clients; by default port 443 with TLS, else 8080. For LVS, the shared address'),
     flag: 'listen',
@@ -98,4 +73,4 @@ export const balancerOptions = {
     'shell command that reloads it; by default `systemctl reload-or-restart SERVICE`',
   ),
   watch: option(switchValue, false, 'keep running, and update the file whenever the nodes change'),
-} as const;
+});
