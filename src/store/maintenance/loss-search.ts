@@ -40,7 +40,7 @@ export async function* findLostObjects(storage: Storage, options: Search = {}): 
 }
 
 /** Looks up every block of the versions whose keys start with `prefix`. */
-export async function* findLostIn(
+async function* findLostIn(
   storage: Storage,
   bucket: BucketRecord,
   { prefix, signal }: CallOptions & { readonly prefix: string },

@@ -1,4 +1,4 @@
-/** Opens the part of a store that an edge has: a directory, a catalog in SQLite and the object context, but no volumes. */
+/** Opens what an edge has of a store: a directory, a catalog in SQLite and the object context, but no volumes. */
 
 import { steadyClock, systemClock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';

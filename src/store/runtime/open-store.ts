@@ -1,6 +1,6 @@
 /**
- * Opens a store: alone, as a node of a site, or as a node that runs its own etcd. A process calls `lockDirectory`, starts
- * its log, and calls `openStore`. running-store.ts continues from there.
+ * Opens a store: alone, as a node of a site, or as a node that runs its own etcd. A process calls `lockDirectory`,
+ * starts its log, and calls `openStore`. running-store.ts continues from there.
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -66,7 +66,8 @@ export type StoreOptions = NodeSettings &
     /** The directory that `rootKey` was read from, if it is not configured. A replacement is stored there. */
     readonly rootKeyDirectory?: string | undefined;
     /**
-     * The number of copies (M), fixed at the first start. The default is 3, or the number of volumes if that is smaller.
+     * The number of copies (M), fixed at the first start. The default is 3, or the number of volumes if that is
+     * smaller.
      */
     readonly copies: number | undefined;
     readonly blockBytes: number;
@@ -77,7 +78,9 @@ export type StoreOptions = NodeSettings &
     readonly keepDeletedMs?: number | undefined;
     /** A volume that is offline for this long is replaced. */
     readonly lostAfterMs: number;
-    /** How long a disk or node must stay slow to be reported, and the least time between two incidents of disk errors. */
+    /**
+     * How long a disk or node must stay slow to be reported, and the least time between two incidents of disk errors.
+     */
     readonly warnAfterMs: number;
     /** Whether a disk whose errors keep growing is drained. */
     readonly autoDrain: 'on' | 'off';

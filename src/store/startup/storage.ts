@@ -1,4 +1,4 @@
-/** Creates and connects the parts of the storage layer: volumes, layouts, blocks, objects and repair. */
+/** `Storage` holds the connected parts of the storage layer: volumes, layouts, blocks, objects and repair. */
 
 import { MemoryBudget } from '../../base/async/memory-budget.ts';
 import { newTransferPermits } from '../../base/async/transfer-permits.ts';

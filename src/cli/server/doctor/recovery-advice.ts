@@ -3,7 +3,6 @@
 import { sh, withFlags } from '../../../base/shell.ts';
 import { movedNodesAdvice } from '../../../contracts/admin/managed-members.ts';
 import type { CatalogFinding, LostMajority } from '../../../store/offline/examine-catalog.ts';
-import type { JournalLoss } from '../../../store/startup/catalog/accepted-loss.ts';
 
 export type Step = { readonly text: string; readonly loses?: string; readonly command?: string };
 /** The steps are alternatives, and those that lose nothing come first. */
@@ -18,6 +17,8 @@ export function adviseRecovery(found: CatalogFinding, { flags, catalogFlags }: N
   const restore = (engine = 'VOLUME') => copyset('catalog restore', engine, ...catalogFlags);
   return { message: found.message, steps: stepsFor(found, { named, copyset, restore }) };
 }
+
+type JournalLoss = Extract<CatalogFinding, { state: 'journals_lost' }>['loss'];
 
 type Commands = {
   readonly named: (line: string) => string;

@@ -1,4 +1,6 @@
 /**
+ * Prints and parses invitations.
+ *
  * An invitation lets any number of machines join a site for an hour. Its key is the pre-shared key of a TLS connection,
  * so it also proves to the new node that it has reached the right site.
  */

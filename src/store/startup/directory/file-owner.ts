@@ -1,4 +1,6 @@
 /**
+ * Keeps the files of a store with their owner when root runs a command.
+ *
  * A store belongs to one OS user, usually the user of its service. Files that root creates in the store would prevent
  * the service from starting. Commands that write to a stopped store therefore switch to the owner, and a server refuses
  * to run as a different user.
