@@ -1,4 +1,4 @@
-/** A process keeps these parts when it restarts its store, for example after its node was expelled. */
+/** A process keeps this state when it restarts its store, for example after its node was expelled. */
 
 import { defaultS3Limits } from '../api/s3/limits.ts';
 import { BlockMemory } from '../base/memory/block-memory.ts';

@@ -1,4 +1,4 @@
-/** Tells /readyz which parts of a running server decide whether it can serve clients. */
+/** Tells /readyz which components of a running server decide whether it can serve clients. */
 
 import type { Sites } from '../features/sites/admin/dependencies.ts';
 import type { Cluster } from '../store/cluster/cluster.ts';

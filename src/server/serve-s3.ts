@@ -55,7 +55,7 @@ type ServeS3Options = {
   readonly mirror?: Mirror | undefined;
 };
 
-/** A site and an edge both need these parts to serve their clients. */
+/** A site and an edge both need these dependencies to serve their clients. */
 type ClientDependencies = Pick<ServeS3Options, 'monitoring' | 'limits' | 'blockThreads'> & {
   readonly services: Services;
   readonly context: ObjectContext;

@@ -51,9 +51,9 @@ async function check(dev: DevProcess): Promise<void> {
   expect((await client.list('bucket')).map(({ key }) => key)).toEqual(['copy', 'parts', 'small', 'whole']);
   const expected = { small, whole, parts: all, copy: whole };
   for (const [key, bytes] of Object.entries(expected)) {
-    for (const turn of ['first', 'again']) {
+    for (const round of ['first', 'again']) {
       const body = (await client.get('bucket', key))?.body;
-      expect([key, turn, body?.equals(bytes)]).toEqual([key, turn, true]);
+      expect([key, round, body?.equals(bytes)]).toEqual([key, round, true]);
     }
   }
   const headers = [['range', 'bytes=1000000-4999999']] as const;
@@ -77,20 +77,20 @@ test.runIf(process.platform === 'linux')('without koffi, a data thread does not 
   await client.put('bucket', 'large', new Uint8Array(32 * MiB));
   const before = await peakResidentBytes(dev.ready);
   // The sizes alternate, so that each buffer displaces the one before it.
-  for (let turn = 0; turn < 40; turn++) {
-    const headers = [['range', `bytes=0-${(20 + 4 * (turn % 3)) * MiB}`]] as const;
+  for (let round = 0; round < 40; round++) {
+    const headers = [['range', `bytes=0-${(20 + 4 * (round % 3)) * MiB}`]] as const;
     expect((await client.ask({ method: 'GET', target: '/bucket/large', headers })).status).toBe(206);
   }
   expect((await peakResidentBytes(dev.ready)) - before).toBeLessThan(500 * MiB);
 });
 
 test('a store can be moved to a machine without koffi and back', async () => {
-  for (const [turn, launch] of [{}, { under }, {}].entries()) {
+  for (const [round, launch] of [{}, { under }, {}].entries()) {
     const dev = await start([], launch);
-    if (turn === 0) await fill(dev);
+    if (round === 0) await fill(dev);
     await check(dev);
     const { front } = await dev.status();
-    expect(front.lacksSendfile).toBe(turn === 1 || libc === undefined);
+    expect(front.lacksSendfile).toBe(round === 1 || libc === undefined);
     expect(await dev.end()).toBe(0);
   }
 });

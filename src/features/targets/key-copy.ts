@@ -91,7 +91,7 @@ export class KeyCopy {
     return new KeyCopy(context, key, await context.ledger.read(key));
   }
 
-  /** Resolves with the reason if the object is not copied. After an obstacle, the caller must call `setAside`. */
+  /** Resolves with the reason if the object is not copied. After a failure, the caller must call `setAside`. */
   async run(hooks: CopyHooks): Promise<SkipReason | undefined> {
     const { target, confirmation, signal } = this.#context;
     let current = await this.#findCurrent(this.#key);

@@ -13,7 +13,7 @@ import { statusMetrics } from './status-metrics.ts';
 const aboutSite = () => Promise.reject(new Error('only a few nodes may read the state of the site'));
 const clocks = { isWrong: () => false };
 
-/** The parts of a node that does not report the site, and whose features say this about the node. */
+/** The dependencies of a node that does not report the site, and whose features say this about the node. */
 async function depsWith(...reports: readonly Promise<Report>[]): Promise<ServiceDependencies> {
   const features = reports.map((report): Feature => ({ service: {}, report: aboutSite, ownReport: () => report }));
   const deps = {

@@ -45,7 +45,7 @@ export function connectStore(port: Port, clock: Clock = systemClock): ThreadStor
   return { ...client.services(), close: (reason) => client.close(reason) };
 }
 
-/** The parts of a call that cannot be sent and stay in this thread. */
+/** The arguments of a call that cannot be sent and stay in this thread. */
 type LocalArguments = Announced & {
   readonly body?: Body | undefined;
   readonly forwardedBody?: AsyncIterable<PooledBuffer> | undefined;

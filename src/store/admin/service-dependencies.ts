@@ -1,4 +1,4 @@
-/** The parts of a running server that the admin service uses. */
+/** The components of a running server that the admin service uses. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';

@@ -334,8 +334,8 @@ export async function planNewBucket(
       `The site has reached its limit of ${maxBuckets} buckets; delete one, or use prefixes in an existing bucket`,
       { details: { reason: 'buckets' } },
     );
-  const withRoom = counters.filter(({ buckets }) => buckets < maxBuckets / counterCount);
-  return planChange(withRoom.length > 0 ? withRoom : counters, id, 1);
+  const notFull = counters.filter(({ buckets }) => buckets < maxBuckets / counterCount);
+  return planChange(notFull.length > 0 ? notFull : counters, id, 1);
 }
 
 export async function planRemovedBucket(kv: Kv, id: BucketId, options: CallOptions): Promise<CountUpdate> {

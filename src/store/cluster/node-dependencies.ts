@@ -1,4 +1,4 @@
-/** The parts of a running node that the other files of this module work with. */
+/** The components of a running node that the other files of this module work with. */
 import type { Clock } from '../../base/clock.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Kv } from '../kv/kv.ts';

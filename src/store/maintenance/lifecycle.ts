@@ -41,7 +41,7 @@ export type LifecycleOptions = {
   readonly context: Pick<ObjectContext, 'kv' | 'buckets' | 'clock' | 'stamps' | 'random'>;
   readonly log: Log;
   readonly metrics?: Metrics | undefined;
-  /** How long one bucket is worked on before the next one gets its turn. */
+  /** How long one bucket is worked on before the job moves on to the next one. */
   readonly sliceMs?: number;
 };
 

@@ -102,7 +102,7 @@ test('neither an interrupted increment nor an unreadable object makes the next b
 test('a first backup survives a failed page, and follows the log while it copies', async () => {
   const backups = await startWith(40);
   const { kv, store } = backups.storage;
-  let [scans, turns] = [0, 0];
+  let [scans, rounds] = [0, 0];
   const failing = withFailingCalls(kv, (method, number) => method === 'range' && number === 2).kv;
   const range: typeof kv.range = (query) => {
     if (query.from[0] === allVersions.from[0]) scans += 1;
@@ -110,7 +110,7 @@ test('a first backup survives a failed page, and follows the log while it copies
   };
   const changes: typeof kv.changes = async (after, limit) => {
     await kv.trim(after);
-    if (++turns < 30) await backups.put(`key ${turns}`);
+    if (++rounds < 30) await backups.put(`key ${rounds}`);
     return kv.changes(after, limit);
   };
   const { snapshot } = await createSnapshot(
@@ -118,7 +118,7 @@ test('a first backup survives a failed page, and follows the log while it copies
     { ...backups.source, kv: { ...failing, range, changes } },
     large,
   );
-  expect([scans, turns > 30]).toEqual([1, true]);
+  expect([scans, rounds > 30]).toEqual([1, true]);
   expect((await backups.restore(snapshot)).state).toEqual(await stateOf(store));
 });
 

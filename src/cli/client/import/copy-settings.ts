@@ -99,9 +99,9 @@ export function isPolicyCopied(results: readonly SettingResult[]): boolean {
  * locked at the source, and a default retention would lock versions that are not.
  */
 export async function copyAfterLocks(copy: SettingsCopy, areLocked: boolean): Promise<readonly SettingResult[]> {
-  const obstacle = areLocked ? undefined : 'this waits until an import has copied all objects with their locks';
-  const retention = await copySetting(copy, 'object-lock', obstacle).then((result) => result ?? [], unlessDenied);
-  const lifecycle = await copyLifecycle(copy, obstacle).catch(unlessDenied);
+  const whyNot = areLocked ? undefined : 'this waits until an import has copied all objects with their locks';
+  const retention = await copySetting(copy, 'object-lock', whyNot).then((result) => result ?? [], unlessDenied);
+  const lifecycle = await copyLifecycle(copy, whyNot).catch(unlessDenied);
   return [retention ?? deniedResults([copied['object-lock']]), lifecycle ?? deniedResults([copied.lifecycle])].flat();
 }
 
@@ -133,11 +133,11 @@ function describeDefault(document: string | undefined): string {
   return period === undefined ? 'it is off now' : `${period.mode.toLowerCase()} for ${counted(period.days, 'day')}`;
 }
 
-async function copyLifecycle(copy: SettingsCopy, obstacle?: string): Promise<readonly SettingResult[]> {
+async function copyLifecycle(copy: SettingsCopy, whyNot?: string): Promise<readonly SettingResult[]> {
   const { leftOut } = expiryRules(await readSetting(copy.from, 'lifecycle'));
   const reason = `Copyset has no such actions: ${leftOut.join(', ')}`;
   const actions: SettingResult = { setting: 'lifecycle actions', result: 'not copied', reason };
-  return [(await copySetting(copy, 'lifecycle', obstacle)) ?? [], leftOut.length === 0 ? [] : actions].flat();
+  return [(await copySetting(copy, 'lifecycle', whyNot)) ?? [], leftOut.length === 0 ? [] : actions].flat();
 }
 
 /** Reads the part of a setting that is copied. Object lock without a default retention counts as no setting. */
@@ -173,12 +173,8 @@ export function deniedResults(settings: readonly string[]): readonly SettingResu
   ];
 }
 
-/** With an `obstacle`, the setting can only be removed. */
-async function copySetting(
-  copy: SettingsCopy,
-  name: CopiedName,
-  obstacle?: string,
-): Promise<SettingResult | undefined> {
+/** With an `whyNot`, the setting can only be removed. */
+async function copySetting(copy: SettingsCopy, name: CopiedName, whyNot?: string): Promise<SettingResult | undefined> {
   const { to, overwrite, dryRun } = copy;
   const setting = copied[name];
   const original = await (name === 'policy' ? readPolicy(copy) : readCopied(copy.from, name));
@@ -193,7 +189,7 @@ async function copySetting(
   if (copy.keepsSettings || (name === 'lifecycle' && copy.isExport && present !== undefined))
     return { setting, result: 'not copied', reason: 'the sides differ, and either may be right; compare them' };
   if (!isAsLeft && !overwrite) return { setting, result: 'not copied', reason: changedInTarget };
-  if (obstacle !== undefined && wanted !== undefined) return { setting, result: 'not copied', reason: obstacle };
+  if (whyNot !== undefined && wanted !== undefined) return { setting, result: 'not copied', reason: whyNot };
   const done: SettingResult = {
     setting,
     result: 'copied',

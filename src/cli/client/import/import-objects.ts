@@ -155,10 +155,10 @@ async function updateContent(job: RunningImport, object: Comparison, heldBack?: 
   const { plan: left, isDeleted } = withoutDeleted(object.plan, held, wasCopied);
   const plan = mayOverwrite(job, object) ? object.plan : left;
   const isHidden = isDeleted || plan.hiding.length > 0;
-  const obstacle = plan.conflict !== undefined ? 'conflict' : isHidden ? 'hidden' : undefined;
-  if (obstacle !== undefined && marker === undefined) {
+  const finding = plan.conflict !== undefined ? 'conflict' : isHidden ? 'hidden' : undefined;
+  if (finding !== undefined && marker === undefined) {
     if (!mayOverwrite(job, object)) {
-      findings.add(options.overwrite ? 'newer' : obstacle, printS3Location(path));
+      findings.add(options.overwrite ? 'newer' : finding, printS3Location(path));
       return keep(job, object);
     }
     findings.add('overwritten', printS3Location(path));

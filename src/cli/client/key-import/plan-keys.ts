@@ -17,7 +17,7 @@ type Wanted = Translation & {
   readonly parent?: string;
   readonly isEnabledInMinio: boolean;
   /** Why the key must not be created yet. A later import could not give rights to one that exists. */
-  readonly obstacle?: string;
+  readonly whyNot?: string;
 };
 
 export type PlannedKey = Wanted & {
@@ -64,7 +64,7 @@ function planKey(key: Wanted, { keys, otherNames, isRepeated, planned }: Store):
   const present = keys.get(key.accessKeyId);
   if (present !== undefined) return { ...key, result: 'exists', problems: differences(key, present) };
   const refuse = (problem: string): PlannedKey => ({ ...key, result: 'refused', problems: [problem] });
-  if (key.obstacle !== undefined) return refuse(key.obstacle);
+  if (key.whyNot !== undefined) return refuse(key.whyNot);
   if (!isAccessKeyId(key.accessKeyId)) return refuse(`an id must have ${accessKeyIdRules}`);
   if (!isSecretKey(key.secretAccessKey)) return refuse(`a secret must have ${secretKeyRules}`);
   const parent = key.parent === undefined ? undefined : planned.get(key.parent);
@@ -129,8 +129,8 @@ function keyOfServiceAccount(iam: IamExport, id: string, account: ServiceAccount
   if (externalClaims.some((claim) => claims.has(claim)))
     return withoutRights(`its user ${user} belongs to LDAP or OpenID, so the file does not have its rights`);
   if (!iam.users.has(user) && user !== minioRoot) {
-    const obstacle = `its user ${user} is not in the file; if that is MinIO's root user, name it in --minio-root`;
-    return { ...withoutRights(obstacle), obstacle };
+    const whyNot = `its user ${user} is not in the file; if that is MinIO's root user, name it in --minio-root`;
+    return { ...withoutRights(whyNot), whyNot };
   }
 
   const isBlank = sessionPolicy != null && !sessionPolicy.Version && sessionPolicy.Statement == null;

@@ -112,14 +112,14 @@ export class Roster {
   /** The reports that are not due are dropped, because every call brings a newer one. */
   #planReports(): Map<string, Update> {
     const updates = new Map<string, Update>();
-    let room = maxMembers - this.#members.size;
+    let freeSlots = maxMembers - this.#members.size;
     for (const report of this.#received.values()) {
       const { name } = report.info;
       const known = this.#members.get(name);
       const record = nextRecord(known?.record, report);
       if (record === undefined || updates.has(name)) continue;
-      if (known === undefined ? room <= 0 : !this.#isDue(known, record)) continue;
-      if (known === undefined) room -= 1;
+      if (known === undefined ? freeSlots <= 0 : !this.#isDue(known, record)) continue;
+      if (known === undefined) freeSlots -= 1;
       updates.set(name, this.#planWrite(known, record));
     }
     this.#received.clear();

@@ -1,4 +1,4 @@
-/** The running parts of this feature, as the server, the admin operations and the status use them. */
+/** The running components of this feature, as the server, the admin operations and the status use them. */
 
 import type { Forward } from '../../../api/s3/forwarded-request.ts';
 import type { FailoverService } from '../../../contracts/admin/failover-service.ts';

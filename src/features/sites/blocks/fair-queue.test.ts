@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { FairQueue } from './fair-queue.ts';
 
-/** Returns turns whose capacity is taken, and the function that frees it. */
+/** Returns a queue whose capacity is taken, and the function that frees it. */
 async function fullQueue() {
   const queue = new FairQueue(() => 1);
   await queue.take('other' as BucketId, 1, {});
@@ -27,7 +27,7 @@ test('buckets share the link by bytes, and work without a bucket comes last', as
   expect(order.join('')).toBe('lssslsssl-');
 });
 
-test('an aborted wait gives its turn to the next, even if it has just been granted', async () => {
+test('an aborted wait gives its permit to the next, even if it has just been granted', async () => {
   const { queue, free } = await fullQueue();
   const abort = new AbortController();
   const aborted = queue.take('first' as BucketId, 1, abort);

@@ -8,7 +8,9 @@ import type { BucketId } from '../../../contracts/storage/ids.ts';
 
 type Waiter = { readonly start: number; readonly bytes: number; readonly grant: () => void };
 
-/** A second turn runs beside one of any size, so that the link is busy while the first one is being stored. */
+/**
+ * A second permit is granted whatever the size of the first, so that the link is busy while a batch is being stored.
+ */
 const minPermits = 2;
 const maxBuckets = 4_096;
 
@@ -16,7 +18,7 @@ export class FairQueue {
   readonly #capacityBytes: () => number;
   /** The callers limit this queue: each link, each write of the home and the announcements wait here at most once. */
   readonly #waiters = new Set<Waiter>();
-  /** Where each bucket's last turn ends, on a scale of bytes that all buckets share. */
+  /** Where each bucket's last permit ends, on a scale of bytes that all buckets share. */
   readonly #ends = new BoundedMap<BucketId, number>(maxBuckets);
   #position = 0;
   readonly #all = { permits: 0, bytes: 0 };
@@ -27,7 +29,7 @@ export class FairQueue {
     this.#capacityBytes = capacityBytes;
   }
 
-  /** Waits for a turn, and returns the function that ends it. Call that function exactly once. */
+  /** Waits for a permit, and returns the function that releases it. Call that function exactly once. */
   async take(bucket: BucketId | undefined, bytes: number, { signal }: CallOptions): Promise<() => void> {
     throwIfAborted(signal);
     const start = bucket === undefined ? Infinity : Math.max(this.#position, this.#ends.get(bucket) ?? 0);

@@ -2,7 +2,7 @@
  * The *intake* brings the large objects of one source into this site. It runs on the coordinator, and gets contents
  * from links, from the writes of a home whose standby this site is, and from announced parts. It moves no bytes itself:
  *
- * 1. It cuts a content into batches, which take turns (fair-queue.ts).
+ * 1. It cuts a content into batches, which wait in a fair queue (fair-queue.ts).
  * 2. It deals each batch to the nodes (carrier-pool.ts). Each of them stores its blocks, and commits an early part.
  * 3. For the whole content of a version, one node then asks the volumes for every block, and commits one early part
  *    with all of them (carrier.ts). The link replaces that part with the version.
@@ -41,7 +41,7 @@ export type AnnouncedOrder = Order & { readonly upload: UploadId };
 
 export type ReceiveOptions = CallOptions & {
   readonly findBase?: ((block: PlacedRef) => Promise<StoredBase | undefined>) | undefined;
-  /** Called when the last batch has got its turn, so that the next content can follow without a pause. */
+  /** Called when the last batch has got its permit, so that the next content can follow without a pause. */
   readonly onDealt?: () => void;
   readonly onTask?: (report: TaskReport) => void;
 };
@@ -77,7 +77,10 @@ export class Intake {
   readonly #context: ObjectContext;
   readonly #isSpaceNeeded: () => boolean;
   readonly #carrier: Carrier;
-  /** A turn ends only with its slowest block. With twice its window, a carrier does not run dry meanwhile. */
+  /**
+   * A batch keeps its permit until its slowest block is done. With twice its window, a carrier does not run dry
+   * meanwhile.
+   */
   readonly #queue = new FairQueue(() => 2 * this.pool.windowBytes);
   readonly #announcements = new Semaphore('announced parts', 1, maxAnnouncements);
   /** Small contents share their connections with the links, so they must not fill them. */
@@ -163,7 +166,7 @@ export class Intake {
     await deleteRange(this.#context.kv, announcedPartsOf(which), [], options);
   }
 
-  /** Protects a small content on this node, without a turn. */
+  /** Protects a small content on this node, without a permit. */
   async receiveSmall(whole: Whole, { signal }: CallOptions): Promise<void> {
     // Many clients may write the same file at once, which must not fill the link.
     const id = `small ${whole.content.blocks[0]?.name ?? whole.content.manifest?.name}`;

@@ -1,4 +1,4 @@
-/** The parts of the server that the group uses. */
+/** The components of the server that the group uses. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';

@@ -75,7 +75,7 @@ export function targetRunKey(id: string): Uint8Array {
   return stateOfTarget(id, 't').from;
 }
 
-/** What features/targets does for a target that comes from another site. Both calls reject with the obstacle. */
+/** What features/targets does for a target that comes from another site. Both calls reject with the cause. */
 export type TargetChecks = {
   /**
    * Checks that this site reaches the target's destination, and that no other target is in the way. It writes nothing.

@@ -127,8 +127,8 @@ async function tryCreating(
   if (existing !== undefined && isUnsettled(existing)) return undefined;
   if (existing !== undefined) throw bucketExists(bucket.name);
   await requireUnreserved(deps, pair.partner, bucket.name, options);
-  const hasRoom = (await context.buckets.where(isReplicated, options)).length < limits.maxBuckets;
-  if (!hasRoom && creation.isForPartner === true) {
+  const isBelowLimit = (await context.buckets.where(isReplicated, options)).length < limits.maxBuckets;
+  if (!isBelowLimit && creation.isForPartner === true) {
     const problem = `The pair replicates ${limits.maxBuckets} buckets, which is the limit`;
     const advice = 'Delete one, or create an unprotected bucket in the active site';
     throw new CopysetError('request.too_large', `${problem}. ${advice}`, { details: { reason: 'buckets' } });
@@ -137,7 +137,7 @@ async function tryCreating(
   // The record of the sets changes every second, and the commit expects it.
   const now = await readPair(deps, options);
   if (now?.isActive !== true || now.sets.record.term !== pair.sets.record.term) return undefined;
-  return hasRoom && creation.staysHere !== true
+  return isBelowLimit && creation.staysHere !== true
     ? await createProtected(deps, now, { ...creation, bucket }, options)
     : await createLocal(deps, now, { ...creation, bucket }, options);
 }
