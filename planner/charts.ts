@@ -10,7 +10,7 @@ import type { Chart, Line } from './plots.ts';
 import { printRedundancy } from './redundancy.ts';
 import { daySec, monthSec, plural, printShare, yearSec } from './units.ts';
 
-/** The fullest disk of the first site; at the limit there is no room to restore what a failure destroys. */
+/** The fullest disk of the first site; at the limit there is no space to restore what a failure destroys. */
 export function fillChart({ design, limits }: Plan): Chart {
   const [site] = design.sites;
   const { data, growth, period } = site.values;

@@ -39,7 +39,7 @@ test('three petabytes need 27 servers with 8+3 instead of 64', () => {
 
 test.each<[string, RawInputs, object]>([
   ['small objects, which a code does not shrink', { data: '1PB', 'object-size': '100kB' }, { copies: 3 }],
-  ['hardware that has room for copies', { data: '10TB', servers: 12 }, { copies: 3 }],
+  ['hardware that has space for copies', { data: '10TB', servers: 12 }, { copies: 3 }],
   ['a storage engine', { data: '1PB', 'engine-copies': 3 }, { copies: 3 }],
   ['six disks that are too small for copies', { data: '50TB', servers: 1, 'disks-per-server': 6 }, { erasure: '4+2' }],
 ])('the recommendation for %s', (_, raw, expected) => {

@@ -22,7 +22,7 @@ const hardware = fc.record({
 
 const rounding = 1 + 1e-9;
 
-test('what it recommends has room for all copies, before and after the failure of the largest part', async () => {
+test('what it recommends has space for all copies, before and after the failure of the largest part', async () => {
   await fc.assert(
     fc.property(hardware, (raw) => {
       const { design, fill, failures } = planOf(raw);

@@ -238,7 +238,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Deleted data still occupies space."
-          description: "Remove the obstacle that the message names."
+          description: "Fix the cause that the message names."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#datanot_collected
 
       - alert: CopysetDataMassDeletion
@@ -408,7 +408,7 @@ groups:
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "Repair or other background work waits for room on a volume."
+          summary: "Repair or other background work waits for space on a volume."
           description: "Add volumes, or delete data."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#volumeno_room
 
@@ -1003,7 +1003,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A bucket in a protected pair of sites has no standby."
-          description: "Remove the obstacle that the message names, or let the bucket opt out."
+          description: "Fix the cause that the message names, or let the bucket opt out."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#replicationunprotected
 
       - alert: CopysetReplicationDropped

@@ -4,7 +4,7 @@
  */
 export const subcodes = {
   'etcd.quota': {
-    text: "The store's metadata has reached the quota of etcd, so writes are refused until an operator makes room",
+    text: "The store's metadata has reached the quota of etcd, so writes are refused until an operator frees space",
     hint:
       'adding disks does not help; move the catalog to PostgreSQL with `copyset catalog migrate`, or delete objects. ' +
       'For an external etcd, you can raise --quota-backend-bytes, and then run `etcdctl alarm disarm`',

@@ -53,7 +53,7 @@ const service: AdminService = {
   setVolume: recorded(volume('a')),
   reweightVolumes: recorded([volume('a')]),
   drainVolume: recordedJob(draining),
-  retireVolume: () => each([progress({ kind: 'retire', state: 'failed', error: 'no room elsewhere' })]),
+  retireVolume: () => each([progress({ kind: 'retire', state: 'failed', error: 'no space elsewhere' })]),
   replaceVolume: () => each([progress({ kind: 'replace', state: 'done' })]),
   forgetVolume: () => each([progress({ kind: 'forget', state: 'done' })]),
   healVolume: recordedJob([progress({ kind: 'repair', state: 'done' })]),
@@ -229,7 +229,7 @@ describe('volume', () => {
   test('a failed job sets the exit code', async () => {
     const { code, err } = await run('volume retire b');
     expect(code).toBe(3);
-    expect(err).toContain('retire of b failed: no room elsewhere');
+    expect(err).toContain('retire of b failed: no space elsewhere');
   });
 });
 

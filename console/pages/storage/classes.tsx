@@ -19,7 +19,7 @@ const columns: readonly Column<ClassStatus>[] = [
   },
   { head: 'Space', cell: ({ spaceFactor }) => `${spaceFactor.toFixed(2)} ×`, right: true },
   { head: 'On disks', cell: ({ storedBytes }) => storedBytes !== undefined && printBytes(storedBytes), right: true },
-  { head: 'Room for', cell: ({ usableBytes }) => printBytes(usableBytes), right: true },
+  { head: 'Usable', cell: ({ usableBytes }) => printBytes(usableBytes), right: true },
   { head: 'May still fail', cell: (status) => <Spare status={status} />, right: true },
 ];
 

@@ -14,7 +14,7 @@ import type { ObjectInfo, ObjectStore, Tags } from '../../store/object/store.ts'
 /** The ACL and the tags that a request gives an object. */
 export type ObjectAccess = { readonly acl?: CannedAcl | undefined; readonly tags?: Tags | undefined };
 
-/** Is called before the change. It waits for room in the audit log, or rejects with `busy`. */
+/** Is called before the change. It waits while the audit queue is full, or rejects with `busy`. */
 export type BeginAccessChange = (access: ObjectAccess) => Promise<void> | undefined;
 
 function affectsReaders({ acl = 'private', tags = {} }: ObjectAccess): boolean {

@@ -28,7 +28,9 @@ export type ForwardedRequest = {
   readonly tlsVersion?: string | undefined;
   /** The sender is an edge that can serve a body from a read plan. */
   readonly acceptsPlan?: boolean | undefined;
-  /** Set if the sender does not know the request's team. It has no room for these teams, so they must be deferred. */
+  /**
+   * Set if the sender does not know the request's team. It has no capacity for these teams, so they must be deferred.
+   */
   readonly fullTeams?: readonly string[] | undefined;
   /** The receiving site sets this field if the sender is one of its edges. */
   readonly edge?: ForwardingEdge | undefined;

@@ -27,7 +27,7 @@ export type SideCall = {
   readonly signal: AbortSignal;
   /** Gets what the logs and metrics need, as soon as it is known. */
   readonly outcome: Outcome;
-  /** Call this before an authorized change. It waits for room in the audit log, or rejects with `busy`. */
+  /** Call this before an authorized change. It waits while the audit queue is full, or rejects with `busy`. */
   readonly beginChange: () => Promise<void> | undefined;
   readonly beginAccessChange: BeginAccessChange;
   /** Waits until the verified sender may start, or rejects with `busy`. Charge the request's memory to the result. */

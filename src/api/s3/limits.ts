@@ -50,7 +50,7 @@ export type S3Limits = {
   readonly maxChunkBytes: number;
   /** Memory for large listings that are being sent. */
   readonly heldResponseBytes: number;
-  /** That memory has room for a listing of this size. */
+  /** That memory has space for a listing of this size. */
   readonly largestResponseBytes: number;
   /** Memory for the XML documents of running requests. */
   readonly heldDocumentBytes: number;

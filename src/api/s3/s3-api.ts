@@ -184,7 +184,7 @@ export class S3Api {
 
   /**
    * Charges a response to the requester's memory quota until the client has received it. Rejects with `busy` if the
-   * quota has no room within `maxResponseWaitMs`. The wait is short, because the response is already in memory.
+   * quota has no capacity within `maxResponseWaitMs`. The wait is short, because the response is already in memory.
    */
   async holdResponse(bytes: number, transfer: Transfer): Promise<Permit> {
     const hold = this.#responses.hold(transfer, bytes, this.#limits.maxResponseWaitMs);

@@ -1,5 +1,5 @@
 /**
- * Holds back the changes whose room in the audit log is full. Each data thread has a copy of the main thread's gate.
+ * Holds back the changes whose queue in the audit log is full. Each data thread has a copy of the main thread's gate.
  */
 import { type CallOptions, raceAbort } from '../async/abort.ts';
 import type { Clock } from '../clock.ts';
@@ -12,7 +12,7 @@ type Watcher = (queue: string, isFull: boolean) => void;
 
 export class AuditGate {
   readonly #clock: Clock;
-  /** The full rooms with their waiters. The limits on running requests bound those. */
+  /** The full queues with their waiters. The limits on running requests bound those. */
   readonly #full = new Map<string, Set<() => void>>();
   readonly #watchers = new Set<Watcher>();
 
@@ -28,7 +28,7 @@ export class AuditGate {
     for (const watcher of this.#watchers) watcher(queue, isFull);
   }
 
-  /** Reports the rooms that are full now, and each change until the returned function is called. */
+  /** Reports the queues that are full now, and each change until the returned function is called. */
   watch(watcher: Watcher): () => void {
     for (const queue of this.#full.keys()) watcher(queue, true);
     this.#watchers.add(watcher);

@@ -2,8 +2,8 @@
  * The contract of the audit log, and the format of its lines. No input can push a change out of it:
  *
  * - Every field has a limit.
- * - Lines about changes wait for the reader in *rooms*, which only one team or administrator can fill. They are never
- *   dropped. Instead, a change does not begin while its room is full.
+ * - Lines about changes wait for the reader in queues, each of which only one team or administrator can fill. They are
+ *   never dropped. Instead, a change does not begin while its queue is full.
  * - Refusals and other notes never wait. They have separate memory, and are summed up if there are many.
  */
 import type { CallOptions } from '../async/abort.ts';
@@ -68,7 +68,7 @@ type AuditedCall<T> = CallOptions & {
   readonly createdBy?: (result: T) => string;
 };
 
-/** Runs a call of another machine between two lines. Each caller has a room for each action. */
+/** Runs a call of another machine between two lines. Each caller has a queue for each action. */
 export async function runAudited<T>(audit: AuditLog, call: AuditedCall<T>, work: () => Promise<T>): Promise<T> {
   const { entry, signal, createdBy } = call;
   const queue = `admin ${entry.who} ${entry.action}` as const;

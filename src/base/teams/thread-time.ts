@@ -15,7 +15,7 @@ import { currentParty, isUrgentWork, serverTeam, unidentified, unverified } from
 const stepMs = 1;
 /** The steps of an iteration get as much time as the rest of it took, up to this. So requests cannot starve them. */
 const maxStepsMs = 5;
-/** The ordinary allowance has room for a batch of small requests, which are cheaper if they run together. */
+/** The ordinary allowance is enough for a batch of small requests, which are cheaper if they run together. */
 const allowanceMs = { ordinary: 8, heavy: 0.5 };
 /** An iteration that takes less time than this had nothing to do. */
 const idleIterationMs = 0.05;

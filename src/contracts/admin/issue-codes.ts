@@ -137,7 +137,7 @@ export const issueCodes = {
     see: 'unequal-disks.md',
   }),
   'volume.no_room': warning(
-    'Repair or other background work waits for room on a volume.',
+    'Repair or other background work waits for space on a volume.',
     'Add volumes, or delete data.',
     { after: '30m', per: [], see: 'unequal-disks.md#when-space-is-short' },
   ),

@@ -12,7 +12,7 @@ import { isCommitId, isFilePath, isRepositoryId, isShortCommitId } from './layou
 /** Each commit has its own copy of the record of every file, so this limit also bounds the work of one commit. */
 export const maxFiles = 100_000;
 export const maxDocumentBytes = 32 * 2 ** 20;
-/** This has room for all refs, and for 30,000 commits that are being removed. */
+/** This is enough for all refs, and for 30,000 commits that are being removed. */
 export const maxRepositoryBytes = 4 * 2 ** 20;
 /** No key is as long, but a mirror also lists the files that it cannot store. */
 const maxPathLength = 4096;

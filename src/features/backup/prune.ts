@@ -142,7 +142,7 @@ export function requireOwnSnapshots(
   const present = presentSnapshots(view);
   if (record.snapshot !== undefined && !present.has(record.snapshot)) {
     const hint =
-      'bring its files back, or run `copyset backup create`. If you have removed it to make room, add --force';
+      'bring its files back, or run `copyset backup create`. If you have removed it to free space, add --force';
     throw refusal(`this store's last snapshot, ${shortId(record.snapshot)}`, hint, 'copyset backup create');
   }
   if (!isScheduled) return;

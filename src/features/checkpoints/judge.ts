@@ -36,7 +36,7 @@ export type Verdict<C = Checkpoint> = {
   readonly checkpoint: C;
   /** Undefined if the checkpoint is due. */
   readonly keptBecause: KeepReason | undefined;
-  /** The newest of the checkpoints that make it due. A transaction has room for expectations about only a few. */
+  /** The newest of the checkpoints that make it due. A transaction can hold expectations about only a few. */
   readonly witnesses: readonly C[];
 };
 

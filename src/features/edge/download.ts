@@ -26,7 +26,7 @@ export type Read = CallOptions &
 type Dependencies = {
   readonly context: ObjectContext;
   readonly fetcher: Fetcher;
-  /** The downloads that are fetching blocks. They share the room for reading ahead. */
+  /** The downloads that are fetching blocks. They share the read-ahead budget. */
   readonly cold: Set<Download>;
   readonly aheadBytes: () => number;
   readonly countCached: (blocks: readonly DataBlock[]) => void;

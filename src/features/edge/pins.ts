@@ -1,7 +1,7 @@
 /**
  * A pin keeps the current objects below a prefix in the cache. It follows the prefix: when objects change there, a job
  * works out the blocks again and loads the new ones. Pins can take nine tenths of the budget, because other reads need
- * room, too. If their objects grow beyond that, the older pins go first, and `status` reports the rest.
+ * space, too. If their objects grow beyond that, the older pins go first, and `status` reports the rest.
  *
  * A pin is either this machine's own, or comes from the site (site/warm-up.ts). Of the site's pins, a member of
  * a fleet keeps its share, which changes with the list of members.
@@ -328,7 +328,7 @@ export class Pins {
     const { fetcher } = this.#options;
     const load = async (block: Wanted) => {
       if ((await fetcher.loadNow(block, { signal })) !== undefined)
-        throw fetcher.cache.failure ?? new CopysetError('disk.full', 'the edge has no room for a pinned block');
+        throw fetcher.cache.failure ?? new CopysetError('disk.full', 'the edge has no space for a pinned block');
       this.#failedRounds = 0;
       advance?.(block.bytes ?? 0);
     };

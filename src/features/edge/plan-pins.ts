@@ -30,7 +30,7 @@ export type Plan = Pin & {
   readonly missing: MissingBlocks;
   /** The next three fields count what `blocks` lacks. This is the size of the objects whose manifests are missing. */
   readonly unknownBytes: number;
-  /** There is no room for these bytes. */
+  /** There is no space for these bytes. */
   readonly excessBytes: number;
   /** The size of the objects that only the upstream can serve. */
   readonly uncacheableBytes: number;

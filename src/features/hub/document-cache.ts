@@ -8,7 +8,7 @@ import { KiB } from '../../base/units.ts';
 import { maxDocumentBytes, maxRepositoryBytes } from '../../contracts/hub/documents.ts';
 import type { ObjectInfo } from '../../store/object/store.ts';
 
-/** The size of the documents in the cache. It has room for the largest commit and its repository. */
+/** The size of the documents in the cache. It is enough for the largest commit and its repository. */
 const maxCachedBytes = maxDocumentBytes + maxRepositoryBytes;
 /** A failure, and even an empty document, counts this much. */
 const minEntryBytes = KiB;

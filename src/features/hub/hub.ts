@@ -244,7 +244,7 @@ function needsUpstream(): CopysetError {
   return new CopysetError('site.not_home', "Only the edge's upstream can serve this request");
 }
 
-/** This has room for any DNS name and port. A reply can repeat the host in 30,000 links. */
+/** This is enough for any DNS name and port. A reply can repeat the host in 30,000 links. */
 const maxHostLength = 260;
 
 /** The endpoint appears only in links for this client, so the proxy that reports HTTPS need not be a trusted one. */

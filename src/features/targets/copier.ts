@@ -57,7 +57,7 @@ export class Copier {
   #outage: Trouble | undefined;
   #outages = 0;
   #failedListing: Trouble | undefined;
-  /** The keys for which the target had no room, with the error messages. */
+  /** The keys for which the target had no space, with the error messages. */
   readonly #unfit = new Map<string, string>();
   /** The end of the latest work on each key that is in use. */
   readonly #latestWork = new Map<string, Promise<unknown>>();

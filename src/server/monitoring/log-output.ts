@@ -1,11 +1,11 @@
 /**
  * Writes the log and the audit log to one stream, which may be slow, full or closed. Lines wait in queues that are
- * served round-robin: one for the log, one for notes, and one for each room of the audit log. A line leaves its queue
+ * served round-robin: one for the log, one for notes, and several for the audit log. A line leaves its queue
  * only when the stream has taken it. What happens when a queue is full depends on its kind:
  *
  * - Lines of the log are dropped and counted.
  * - Notes are summed up.
- * - A room closes its gate. It still takes the lines of the changes that have begun. See also `overflow`.
+ * - An audit queue closes its gate. It still takes the lines of the changes that have begun. See also `overflow`.
  */
 import { writeSync } from 'node:fs';
 import { Socket } from 'node:net';
@@ -18,7 +18,7 @@ import { KiB, MiB } from '../../base/units.ts';
 import { NoteSums } from './note-sums.ts';
 
 const queueBytes = MiB;
-/** While all queues together hold this much, the rooms of teams are small. */
+/** While all queues together hold this much, the audit queues of teams are small. */
 const crowdedBytes = 64 * MiB;
 const smallQueueBytes = 32 * KiB;
 const sumPeriodMs = 10_000;
@@ -47,7 +47,7 @@ export class LogOutput implements AuditLog {
   /** The queues that have lines, in the order in which they are served. */
   readonly #queues = new Map<QueueName, Queue>();
   readonly #sums = new NoteSums((entry) => this.#offer('notes', this.#lineOf(entry)));
-  /** What each room has moved by `overflow`, and the space that was left at its last call. */
+  /** What each audit queue has spilled by `overflow`, and the space that was left at its last call. */
   readonly #movedBytes = new Map<QueueName, number>();
   #freeBytes = 0;
   #bytes = 0;
@@ -113,9 +113,10 @@ export class LogOutput implements AuditLog {
   }
 
   /**
-   * Moves the lines of half-full rooms to `save`, so that a server whose output nobody wants keeps working.
-   * The lines of writes stay: the operator has asked for them, and they would soon use up the space of all others.
-   * A room stops when it has moved as much as is still free, until the operator makes space.
+   * Moves the lines of half-full audit queues to `save`, so that a server whose output nobody wants keeps working. The
+   * lines of writes stay: the operator has asked for them, and they would soon use up the space of all others. An audit
+   * queue stops spilling to disk once it has written as many bytes as remain free there. It resumes when the operator
+   * frees space.
    */
   async overflow(freeBytes: number, save: (text: string) => Promise<void>): Promise<void> {
     if (freeBytes > this.#freeBytes) this.#movedBytes.clear();

@@ -23,7 +23,7 @@ export class NoteSums {
   readonly #addresses = new Map<string, Sender>();
   #linesOfStrangers = 0;
 
-  /** `write` returns false if the log has no room for the line. */
+  /** `write` returns false if the log has no space for the line. */
   constructor(write: (entry: AuditEntry) => boolean) {
     this.#write = write;
   }
@@ -55,7 +55,7 @@ export class NoteSums {
     sums.set(key, (sums.get(key) ?? 0) + count);
   }
 
-  /** Writes the sums, those of teams first. A sum for which there is no room goes on counting. */
+  /** Writes the sums, those of teams first. A sum for which there is no space goes on counting. */
   beginPeriod(write = this.#write): void {
     this.#linesOfStrangers = 0;
     for (const senders of [this.#teams, this.#addresses])

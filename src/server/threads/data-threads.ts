@@ -326,7 +326,7 @@ export function divideLimits(limits: S3Limits, threads: number): S3Limits {
     minConcurrentRequests: part(limits.minConcurrentRequests),
     maxWaitersOfTeam: part(limits.maxWaitersOfTeam),
     maxUrgentOfTeam: part(limits.maxUrgentOfTeam),
-    // Each thread needs room for at least one response and one document.
+    // Each thread needs space for at least one response and one document.
     heldResponseBytes: Math.max(part(limits.heldResponseBytes), responses),
     heldDocumentBytes: Math.max(part(limits.heldDocumentBytes), documents),
   };

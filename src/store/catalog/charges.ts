@@ -9,7 +9,7 @@
 import { KiB } from '../../base/units.ts';
 import { type VersionRecord, versionCodec } from './records/version.ts';
 
-/** This covers all fields of a bounded size, so changing an ACL or a lock never needs room. */
+/** This covers all fields of a bounded size, so changing an ACL or a lock never needs space. */
 const fixedRecordBytes = KiB;
 /** This covers the two lengths that are stored with a tag or an entry of metadata. */
 const bytesPerEntry = 4;

@@ -78,7 +78,7 @@ const eachWriter = <T>(work: (writer: number) => Promise<T>) =>
 
 export function quotaConformance(name: string, open: () => Promise<Kv>): void {
   describe(`quotas: ${name}`, () => {
-    test('32 writers fill a bucket exactly, and a delete makes room immediately', async () => {
+    test('32 writers fill a bucket exactly, and a delete frees quota immediately', async () => {
       const bucket = await openBucket(open);
       await bucket.limit(500);
       const written = await eachWriter(async (writer) => {

@@ -87,7 +87,7 @@ test('a disk whose writes hang is reported, and gets no blocks until it goes on'
   expect(memory.usedBytes).toBe(0);
 });
 
-test('the number of blocks has a limit, even if the budget has room', async () => {
+test('the number of blocks has a limit, even if the budget has space', async () => {
   const cache = await open(new MemoryDisk(), 10, systemClock, 3);
   for (const number of [1, 2, 3, 4, 5]) await put(cache, number);
   expect(held(cache)).toEqual([3, 4, 5]);

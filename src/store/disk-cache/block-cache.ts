@@ -177,7 +177,7 @@ export class BlockCache {
     }
   }
 
-  /** Stores a verified block durably. Resolves with false if there is no room, or if the disk fails or hangs. */
+  /** Stores a verified block durably. Resolves with false if there is no space, or if the disk fails or hangs. */
   async put(name: BlockName, bytes: Uint8Array, options: PutOptions = { isCopy: false }): Promise<boolean> {
     if (this.#isHung) return this.has(name);
     const onEnd = () => {

@@ -82,7 +82,7 @@ describe('the queue of commits', () => {
   test('a failed batch rejects all its commits and does not affect the next batch', async () => {
     const { queue, first, gate } = await busyQueue();
     const second = queue.submit(commit(1));
-    gate.reject(new CopysetError('disk.full', 'no room'));
+    gate.reject(new CopysetError('disk.full', 'no space'));
     await expect(first).rejects.toMatchObject({ code: 'disk.full' });
     expect(await second).toMatchObject({ committed: true });
   });

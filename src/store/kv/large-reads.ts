@@ -68,7 +68,9 @@ class LargeReads {
     return page;
   }
 
-  /** There is extra room for each team's first read, because the running ones may wait for their team's next step. */
+  /**
+   * There is extra capacity for each team's first read, because the running ones may wait for their team's next step.
+   */
   #fits(team: string, entries: number): boolean {
     const pages = this.#queue.heldBy(team) === 0 ? 2 * this.#pages : this.#pages;
     return this.#queue.held + entries <= pages * pageEntries;

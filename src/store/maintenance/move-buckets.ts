@@ -15,8 +15,8 @@ import { pace } from './repair-throttle.ts';
 /** The delay before retrying objects that could not be moved, for example because a volume was full. */
 const retryMs = 5_000;
 /**
- * A move waits for room as long as it takes. It fails after this time if the catalog is full, or if volumes refuse its
- * blocks although they report room.
+ * A move waits for space as long as it takes. It fails after this time if the catalog is full, or if volumes refuse its
+ * blocks although they report free space.
  */
 const fullTimeoutMs = 90_000;
 const minuteMs = 60_000;
@@ -118,7 +118,7 @@ function progressOf(storage: Storage, job: JobControl): MoveProgress {
       await throttle();
     },
     mustWait: async (classId) => {
-      // A conversion that was reversed may need no room at all.
+      // A conversion that was reversed may need no space at all.
       if (classId !== target) full.clear();
       target = classId;
       const reason = await whyMoveMustWait(storage.repair, classId, full, job);

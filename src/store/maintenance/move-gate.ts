@@ -1,4 +1,4 @@
-/** Decides when the move of a bucket must wait: for a volume that is offline, or for room. */
+/** Decides when the move of a bucket must wait: for a volume that is offline, or for space. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { memoize } from '../../base/collections/memoize.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
@@ -26,5 +26,5 @@ export async function whyMoveMustWait(
   }
   const needed = [...full].filter((id) => volumesOf(layout).includes(id));
   using claim = await spaceGuard.claim(needed, { bytes: 0, isRepair: false }, options);
-  return claim.refused.length === 0 ? undefined : `room on volume ${claim.refused[0]}`;
+  return claim.refused.length === 0 ? undefined : `space on volume ${claim.refused[0]}`;
 }

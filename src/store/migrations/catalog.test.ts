@@ -142,7 +142,7 @@ test('a running node, or the directory of another store, prevents the migration'
   expect(await readFormatLevel(kv)).toBe(14);
 });
 
-test('a database with a quota needs room before the first change, and a full one gets advice that works', async () => {
+test('a database with a quota needs space before the first change, and a full one gets advice that works', async () => {
   const [kv, migration] = [await catalogWith(records), await newMigration()];
   const usage = { usedBytes: 81, fileBytes: 81, quotaBytes: 100 };
   const tight = { ...withCommit(kv, kv.commit.bind(kv)), space: async () => usage };

@@ -325,7 +325,7 @@ function tooManyBlocks(maxBlocks: number): CopysetError {
   return new CopysetError('request.too_large', `The object would have more than ${maxBlocks} blocks. ${advice}`);
 }
 
-/** The digests of 10,000 parts with SHA-256. A record has room for them, but not for as many with SHA-512. */
+/** The digests of 10,000 parts with SHA-256. A record can hold them, but not as many with SHA-512. */
 const maxPartDigestBytes = 320_000;
 
 function digestsOf(parts: readonly PartRecord[]): Uint8Array | undefined {

@@ -36,7 +36,7 @@ async function startBucket() {
   };
 }
 
-test('unfinished uploads cannot exceed the quota together, and an abort makes room', async () => {
+test('unfinished uploads cannot exceed the quota together, and an abort frees quota', async () => {
   const { store, limit, used, begin, putPart } = await startBucket();
   await limit(100);
   const uploads = [await begin('a'), await begin('b')];
@@ -74,7 +74,7 @@ test('a part counts once if it is sent again or completed, and no longer if it i
   expect(await used()).toBe(60);
 });
 
-test('copied parts count, and the object that an upload will replace makes no room yet', async () => {
+test('copied parts count, and the object that an upload will replace frees no quota yet', async () => {
   const { store, limit, begin, putPart } = await startBucket();
   await limit(100);
   await store.put('models', 'a', { body: dataOf(60), headers });
@@ -160,7 +160,7 @@ test.each(Object.keys(emptyWrites))('empty %s fill a quota, and a new count agre
   expect(await bucket.used()).toBe(3 * units);
 });
 
-test('tags that are added later need room, but an ACL never does', async () => {
+test('tags that are added later need space, but an ACL never does', async () => {
   const { store, limit, used } = await startBucket();
   await limit(12);
   for (const key of ['a', 'b']) await store.put('models', key, { body: dataOf(0), headers });

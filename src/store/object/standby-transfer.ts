@@ -18,7 +18,7 @@ export type PendingBlock = { readonly written: Promise<BlockRef>; readonly class
 
 /** The methods reject with `site.unreachable` if the standby cannot store the data. */
 export type StandbyTransfer = {
-  /** Sends a block of a body that is still arriving. Resolves when the link has room for more of the body. */
+  /** Sends a block of a body that is still arriving. Resolves when the link has capacity for more of the body. */
   pace(block: PendingBlock, options: CallOptions): Promise<void>;
   /** Resolves when the version may be committed. The caller must protect the blocks from garbage collection. */
   finish(content: SizedContent, options: CallOptions): Promise<void>;

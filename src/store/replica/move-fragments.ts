@@ -31,7 +31,7 @@ import { withVolumeTimeout } from './volume-registry.ts';
 export type MovingBlock = {
   readonly layout: ClassLayout;
   readonly item: InventoryItem;
-  /** Volumes that get nothing now, because they have no room. */
+  /** Volumes that get nothing now, because they have no space. */
   readonly without?: readonly VolumeId[];
 };
 

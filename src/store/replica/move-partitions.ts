@@ -246,7 +246,7 @@ function needsRepair({ registry }: MoveContext, { layout, item }: MovingBlock): 
   return different.size < copysetOf(layout, item.address.name).length;
 }
 
-/** Reads nothing if none of the volumes that lack the block has room for it. */
+/** Reads nothing if none of the volumes that lack the block has space for it. */
 async function moveBlock(context: MoveContext, block: MovingBlock, call: CallOptions): Promise<BlockMove> {
   const { layout, item } = block;
   const lacking = lackingVolumes(wanted(layout, item.address.name), item.stored);

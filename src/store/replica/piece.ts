@@ -88,7 +88,7 @@ export function lengthOf(piece: Description): number {
 }
 
 /**
- * Returns the next verified bytes after `from`, as a view of `into`. That buffer must have room either for a whole
+ * Returns the next verified bytes after `from`, as a view of `into`. That buffer must have space either for a whole
  * number of chunks, or for all that remain. The result ends where a chunk ends, so that no chunk is verified twice.
  */
 export function readVerified(stored: Stored, from: number, into: Uint8Array): Uint8Array | Fault {

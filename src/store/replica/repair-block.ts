@@ -36,7 +36,7 @@ export const repairBounds = { atOnce: 8, maxBytes: repairMemory.minQueueBytes };
 export type RepairOptions = CallOptions & {
   /** Read and verify existing copies. Otherwise a copy counts if the volume has it. */
   readonly verify: boolean;
-  /** Volumes that get no whole copy now, because they have no room. */
+  /** Volumes that get no whole copy now, because they have no space. */
   readonly without?: readonly VolumeId[];
 };
 

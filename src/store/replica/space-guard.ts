@@ -16,7 +16,7 @@ import type { Layouts } from './layouts.ts';
 import { clientReserveOf, headroomOf } from './nearly-full.ts';
 import { type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
 
-/** Optional data leaves more free space than other work, and its lack of room is no shortage. */
+/** Optional data leaves more free space than other work, and it is no shortage if it does not fit. */
 export type Need = { readonly bytes: number; readonly isRepair: boolean; readonly isOptional?: boolean };
 
 /**

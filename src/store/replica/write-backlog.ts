@@ -32,8 +32,8 @@ class WriteBacklog {
   }
 
   /**
-   * Waits until a full backlog has room. Resolves with false if the request moves on first, or at once if the backlog
-   * has not changed for so long that the volume must be hung.
+   * Waits until a full backlog has capacity again. Resolves with false if the request moves on first, or at once if the
+   * backlog has not changed for so long that the volume must be hung.
    */
   async waitForCapacity({ clock, movedOn }: BackloggedWrite): Promise<boolean> {
     if (clock.monotonicMs() - this.#changedAtMs >= volumeTimeoutMs) return false;

@@ -28,7 +28,7 @@
  *   read the copy, or the volume would not find it after a restart), `volume.gone` (the path is missing or belongs to
  *   another volume), `volume.retired` (a sync failed, so puts are rejected until the volume is emptied, and listed
  *   blocks may not be durable), `closed`. A volume of another node can also reject with the errors of rpc/rpc.ts.
- * - Space: a put that does not fit waits as long as the volume can make room by removing its garbage.
+ * - Space: a put that does not fit waits as long as the volume can free space by removing its garbage.
  * - Bounds: the numbers of running and of waiting calls are limited; more calls reject with `busy`. A hung volume
  *   blocks only its own callers, and every call rejects immediately when it is aborted.
  */

@@ -15,7 +15,7 @@ import { contentOf, Session } from './session.ts';
 
 /** Smaller files get no base. */
 export const weightsBytes = 8 * MiB + 1001;
-/** The header grows at step 10, which shifts the rest of the file. The smallest disks have no room for more steps. */
+/** The header grows at step 10, which shifts the rest of the file. The smallest disks have no space for more steps. */
 const steps = { first: [9, 10], later: [11, 12, 13, 14, 15] };
 const pauseMs = 25_000;
 

@@ -1,6 +1,6 @@
 /**
  * A greedy client keeps a bucket at its quota while other things go wrong. The quota must never be exceeded, a refused
- * write must change nothing, and afterwards the bucket must have room for exactly the rest.
+ * write must change nothing, and afterwards the bucket must have space for exactly the rest.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random } from '../../../src/base/random.ts';
@@ -133,7 +133,7 @@ class GreedyClient {
     const [listed] = await adminCall((call) => node.admin.listBuckets({ prefix: name }, call));
     if (listed?.usedBytes !== usedBytes)
       world.timeline.report('status', `${name} has ${usedBytes} bytes, but is said to have ${listed?.usedBytes}.`);
-    // Even the smallest object needs room for its record.
+    // Even the smallest object needs space for its record.
     if (quotaBytes - usedBytes >= recordBytesOf('rest'))
       await this.#anywhere().must('PUT', 'rest', this.#random.bytes(quotaBytes - usedBytes));
     await expectRefusal(this.#anywhere());

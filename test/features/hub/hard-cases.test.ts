@@ -50,7 +50,7 @@ test('a prune keeps a new commit that was unfinished when the prune first saw it
 
 test('in a full bucket, the name of a repository stays taken until its files are deleted', async () => {
   await using hub = await startWithModel();
-  // With so many commits to list, the repository's document needs more room than its record.
+  // With so many commits to list, the repository's document needs more space than its record.
   for (let at = 0; at < 15; at++) await hub.commit([lines.file('a', `old ${at}`)]);
   await limit(hub, 1);
   const deleting = pause(hub.store, 'delete', '/a"');

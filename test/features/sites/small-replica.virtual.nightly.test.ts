@@ -1,4 +1,4 @@
-/** A replica has much less room than the open uploads of its home. */
+/** A replica has much less space than the open uploads of its home. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
@@ -41,7 +41,7 @@ test('the link goes on without a pause after an upload was aborted that did not 
   expect((await sites.replica.admin.status()).issues).toEqual([]);
 });
 
-test('a version gets the room that an open upload has taken', async () => {
+test('a version gets the space that an open upload has taken', async () => {
   await using sites = await startWithOpenUpload('/mnt/open');
   await sites.expectReplication(128 * MiB, '2min');
 });

@@ -58,7 +58,7 @@ async function prepareMember({ tenant, bucket, edge, grant, servers }: World) {
   };
 }
 
-/** A list fills a message, except for this room for the other fields. */
+/** A list fills a message, except for this space for the other fields. */
 const listBytes = maxEdgeRequestBytes - 256;
 
 export const edgeCases: readonly Case[] = [

@@ -25,7 +25,7 @@ const preload = ['./kill-threads.mjs', './stall-writes.mjs']
   .map((file) => `--import=${new URL(file, import.meta.url).href}`)
   .join(' ');
 const launch = { under: ['env', 'COPYSET_POISON_MEMORY=1', `NODE_OPTIONS=${preload}`] };
-/** Deleted data makes room soon, so segments are deleted during downloads. The damaged volume must stay in use. */
+/** Deleted data is collected soon, so segments are deleted during downloads. The damaged volume must stay in use. */
 const storeOptions = ['--collect-period', '5s', '--keep-deleted', '5s', '--auto-drain', 'off'];
 
 /** Disposing the stack kills the processes, and deletes their files. */

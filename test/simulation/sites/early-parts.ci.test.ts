@@ -264,7 +264,7 @@ test('a replica frees the parts of a home that was replaced', () =>
     { replicas: ['b', 'c'] },
   ));
 
-test('a scan gets the room that a deleted version has taken', () =>
+test('a scan gets the space that a deleted version has taken', () =>
   tell(
     async (sites) => {
       await sites.put('large', 10 * large.byteLength);

@@ -52,7 +52,7 @@ test('a bucket is refused if its home or a replica has the most replicated bucke
     await sites.replication().replicate(bucket, { sites: ['b', 'c'] });
   }));
 
-test('a protected pair creates a bucket beyond that limit unprotected, and protects it when there is room', () =>
+test('a protected pair creates a bucket beyond that limit unprotected, and protects it when the limit allows it', () =>
   tellRoles(
     { ...two, limits: { maxBuckets: 1 }, roles: { standby: 'b', failsOverAutomatically: true } },
     async (sites) => {

@@ -47,7 +47,7 @@ test.skipIf(whyNoEtcd() !== undefined)('etcd at its quota', { timeout: 180_000 }
   const clients = [home.client(), replica.client(), edge.client(credentials)];
   for (const client of clients) await expect.poll(() => outcomeOf(client.putObject(object)), patience).toBe('done');
 
-  // Overwriting a small object takes no room, so it is never refused.
+  // Overwriting a small object takes no space, so it is never refused.
   const write = (client = home.client()) => outcomeOf(client.putObject({ ...object, Key: `${keys++}` }));
   while ((await outcomeOf(add())) === 'done');
   await expect.poll(() => write(), patience).not.toBe('done');

@@ -21,12 +21,12 @@ test.skipIf(whyNoPrivateDisks)('a repair whose target is full says so, and lets 
     await rm(filler);
   };
   const { message } = await followAdvice('volume.no_room', directory, { fill: { PATH: `${folder}/d4/v` }, after });
-  expect(message).toContain('Repair waits for room');
+  expect(message).toContain('Repair waits for space');
   await expect.poll(status, waiting).toMatchObject({ issues: [], underReplicatedBlocks: 0 });
 });
 
 test.skipIf(whyNoPrivateDisks)(
-  'a conversion that does not fit is refused, and leaves room if it is forced',
+  'a conversion that does not fit is refused, and leaves space if it is forced',
   async () => {
     await using stack = new AsyncDisposableStack();
     const machine = { sizes: Array<number>(6).fill(64), volumes: volumesOn(6) };
@@ -40,7 +40,7 @@ test.skipIf(whyNoPrivateDisks)(
     await untilReported('volume.no_room', directory);
     await expect
       .poll(async () => (await status()).jobs.map(({ waitsFor }) => waitsFor).join(), waiting)
-      .toContain('room');
+      .toContain('space on volume');
     for (let at = 0; at < 6; at++) await client.put('models', `${at}`, randomBytes(MiB));
     for (const disk of disks) resize(program.pid, { ...disk, mebibytes: 256 });
     expect(await forced).toMatchObject({ code: 0 });

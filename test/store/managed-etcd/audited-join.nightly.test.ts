@@ -32,7 +32,7 @@ test('a machine that gets the keys is audited, and listed until it is forgotten'
     { who: 'invitation', action: 'node:join', created: 'thief', source: expect.stringContaining('127.') },
     { created: 'b' },
   ]);
-  // A refused join is only a note, which takes no room from the others.
+  // A refused join is only a note, which takes no space in the audit queues.
   expect(log.match(/"node:join".*"started"/g)).toHaveLength(2);
   expect(log).toMatch(/"node:join".*"refused"/);
   expect(log).not.toContain('nested');

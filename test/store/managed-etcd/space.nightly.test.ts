@@ -87,7 +87,7 @@ test(
   timeoutMs,
 );
 
-test('a catalog that has no room left can still be moved', { timeout: timeoutMs }, async () => {
+test('a catalog that has no space left can still be moved', { timeout: timeoutMs }, async () => {
   await using stack = new AsyncDisposableStack();
   const url = String(stack.adopt(await postgres.start(), (engine) => engine.stop()).options.catalog);
   await using site = await ManagedSite.create({ disks: 1 });

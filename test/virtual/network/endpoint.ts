@@ -23,7 +23,7 @@ export class Endpoint {
   /** Whether nothing follows the bytes in `received`. */
   hasEnded = false;
   failure: 'ECONNRESET' | 'ETIMEDOUT' | undefined;
-  /** Called, outside the process, when there may be something to read or room to write. */
+  /** Called, outside the process, when there may be something to read or buffer space to write to. */
   onChange: () => void = () => undefined;
 
   readonly #unsent = new ByteQueue();

@@ -28,7 +28,7 @@ export type Work = {
 const windowMs = 250;
 /** The best measured throughput is multiplied by this factor after each window in which throughput stays below it. */
 const decayFactor = 0.9;
-/** A request that begins to wait for memory makes room without notice, so a queue is also served at this interval. */
+/** A request that begins to wait for memory frees a slot without notice, so a queue is also served at this interval. */
 const recheckMs = 20;
 
 export class LoadLimiter {

@@ -6,7 +6,7 @@ import { AuditGate } from '../../../base/observe/audit-gate.ts';
 import { noteRequest } from './request-audit.ts';
 import type { RequestRecord } from './request-record.ts';
 
-/** `linesOf` sends a request, and returns its lines. A wait for a full room ends at once. */
+/** `linesOf` sends a request, and returns its lines. A wait for a full queue ends at once. */
 async function startAudited() {
   const lines: Record<string, string>[] = [];
   const gate = new AuditGate({ ...systemClock, timer: (_, act) => systemClock.timer(0, act) });
@@ -164,7 +164,7 @@ test('a request that fails halfway has the lines of its deletes', async () => {
   expect(lines).toContainEqual(expect.objectContaining({ code: 'MalformedXML' }));
 });
 
-test('without room, a change is refused before it is made, but a lock is renewed', async () => {
+test('with a full audit queue, a change is refused before it is made, but a lock is renewed', async () => {
   await using s3Api = await startAudited();
   await s3Api.ask({ method: 'PUT', target: '/bucket/key' });
   const { token } = JSON.parse((await s3Api.ask({ method: 'POST', target: '/bucket/lock?copyset-lock' })).text);

@@ -18,7 +18,7 @@ test('a bucket refuses what exceeds its quota, in the way that clients do not re
   expect((await s3Api.put('/bucket/b', dataOf(3))).status).toBe(200);
 });
 
-test('the parts of an unfinished upload count, so that its completion needs no more room', async () => {
+test('the parts of an unfinished upload count, so that its completion needs no more space', async () => {
   await using s3Api = await startTestS3Api();
   await setQuota(s3Api.storage.context.kv, 'bucket', 100_000, { clock: systemClock });
   const [id] = elementTexts((await s3Api.post('/bucket/big?uploads')).text, 'UploadId');

@@ -40,7 +40,7 @@ export type StsCall = CallOptions & {
   readonly requestId: string;
   /** Gets what the logs and metrics need, as soon as it is known. */
   readonly outcome: { -readonly [Field in 'operation' | 'action' | 'accessKeyId' | 'team']?: RequestRecord[Field] };
-  /** Call this before an authorized change. It waits for room in the audit log, or rejects with `busy`. */
+  /** Call this before an authorized change. It waits while the audit queue is full, or rejects with `busy`. */
   readonly beginChange: () => Promise<void> | undefined;
 };
 

@@ -45,7 +45,7 @@ export async function freeQuota(
   await deleteGone(job, deletions, lastFiles);
   const hasSpace = growthBytes + temporaryBytes(outdated, boundsOf(job).atOnce) <= freeBytes;
   if (hasSpace || growthBytes > freeBytes || job.options.dryRun || job.progress.failed > 0) return;
-  job.progress.note('The quota has no room for both the old and the new objects, so the old ones are deleted first.');
+  job.progress.note('The quota has no space for both the old and the new objects, so the old ones are deleted first.');
   for (const { name } of outdated) await lastFiles.removeAround(name);
   await eachBounded(outdated, boundsOf(job), async ({ name, etag }) => {
     if (!(await lastFiles.wasRemoved(name))) await job.transfer.client.delete(pathOf(job, name), { ifMatch: etag });

@@ -3,14 +3,15 @@
  * workers that have cached them comes second, and locality third. The steps:
  *
  * 1. Each file stays with its previous worker, if that worker is still there.
- * 2. The other files are placed, largest first. A file goes to a worker that has room for it on a node that holds it,
- *    or else in a zone that holds it, or else to the worker with the most room.
+ * 2. The other files are placed, largest first. A file goes to a worker that has capacity for it on a node that holds
+ *    it,
+ *    or else in a zone that holds it, or else to the worker with the most spare capacity.
  * 3. Workers with less than 0.9 times their share, such as new ones, are filled from the fullest workers. Then workers
  *    with more than 1.1 times their share give files away. This step is left out if workers have only left.
  *
  * If no file is larger than a tenth of the smallest share, no worker ends with more than 1.1 times its share. The
- * reason is that some worker always has room, so the one with the most room exceeds its share by less than one file.
- * The result depends only on the input.
+ * reason is that some worker always has spare capacity, so the one with the most spare capacity exceeds its share by
+ * less than one file. The result depends only on the input.
  */
 import type { BytesByName, LocatedObject } from '../../../contracts/admin/locality-service.ts';
 
@@ -114,7 +115,10 @@ function moveFiles(
   }
 }
 
-/** The shards that can get files, ranked by their room: all of them, those on each node, and those in each zone. */
+/**
+ * The shards that can get files, ranked by their spare capacity: all of them, those on each node, and those in each
+ * zone.
+ */
 class Receivers {
   readonly #all: Ranking;
   readonly #byNode: ReadonlyMap<string | undefined, Ranking>;
@@ -153,7 +157,9 @@ class Receivers {
   }
 }
 
-/** Among the shards with room for `cost`, returns one whose node or zone holds the most. Ties go to the emptier one. */
+/**
+ * Among the shards with capacity for `cost`, returns one whose node or zone holds the most. Ties go to the emptier one.
+ */
 function nearest(
   rankings: ReadonlyMap<string | undefined, Ranking>,
   held: BytesByName,

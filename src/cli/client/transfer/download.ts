@@ -190,7 +190,7 @@ async function fill(
   };
   const write: Write = (bytes) => writeAt(file, bytes, offset).then(() => accept(bytes));
   if (earlier !== undefined) {
-    // If the disk has no room for a copy, closing the earlier file makes room, and the rest is downloaded again.
+    // If the disk has no space for a copy, closing the earlier file frees some, and the rest is downloaded again.
     await readEarlier(earlier, remote, earlier === file ? accept : write).catch(() => undefined);
     if (earlier !== file) await earlier.close();
   }

@@ -11,7 +11,7 @@ import { type Scope, scopeText } from './canonical.ts';
 
 const blockBytes = 64;
 const digestBytes = 32;
-/** The room for text in a key's reusable buffer. A longer text gets a temporary buffer. */
+/** The space for text in a key's reusable buffer. A longer text gets a temporary buffer. */
 const bufferedTextBytes = 512;
 const maxBytesPerCharacter = 3;
 

@@ -63,7 +63,7 @@ export class LogKeeper {
     const volumes = registry.all().map(({ entry }) => entry);
     const elsewhere = isOnlyNode() ? volumes.filter(({ path }) => this.#isElsewhere.get(path)) : [];
     const notFull = elsewhere.filter(({ id }) => registry.get(id)?.isFull !== true);
-    // A move interrupts the log, so it does not return to an older disk that has room again.
+    // A move interrupts the log, so it does not return to an older disk that has space again.
     const present = notFull.filter(({ id }) => id === this.#target?.volume);
     return [present, notFull, elsewhere, volumes].map(chooseDiskHolders).find(({ length }) => length > 0) ?? [];
   }

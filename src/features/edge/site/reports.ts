@@ -16,7 +16,7 @@ const progressFields = {
   /** The bytes that this machine has to keep, and how many of them it lacks. */
   bytes: required(1, uintField),
   missingBytes: required(2, uintField),
-  /** The part of `missingBytes` for which the machine has no room. */
+  /** The part of `missingBytes` for which the machine has no space. */
   excessBytes: required(3, uintField),
   /** The part of `missingBytes` in objects that only the site can serve. */
   uncacheableBytes: required(4, uintField),

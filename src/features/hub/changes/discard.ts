@@ -131,7 +131,7 @@ async function requireDiscard(writer: Writer, place: RepositoryPlace, id: string
   await requireDeletion(writer, revisionPrefix(place, id));
 }
 
-/** A full bucket has no room for the entries, and its users prune to make room. The document has a limit, too. */
+/** A full bucket has no space for the entries, and its users prune to free some. The document has a limit, too. */
 function lacksSpace(error: unknown): boolean {
   return isQuotaError(error) || isHubError(error, 'TooLarge');
 }

@@ -30,7 +30,7 @@ import { openFile } from './download.ts';
 
 /** Text up to this size travels in the commit itself. */
 const maxSmallBytes = MiB;
-/** A line has room for 10 MiB in base64, because the public Hub accepts small files of that size. */
+/** A line can hold 10 MiB in base64, because the public Hub accepts small files of that size. */
 const maxLineBytes = 14 * MiB;
 
 const size = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
@@ -58,7 +58,7 @@ async function preupload(call: HubCall): Promise<Reply> {
     // As in Git, the rules do not apply to a file that is already in the repository.
     return { path, uploadMode: isLarge ? 'lfs' : 'regular', shouldIgnore: !current && ignored.has(path), oid };
   };
-  // The Xet client does not show why a xorb was refused. A file with the size of a stored one may need no room.
+  // The Xet client does not show why a xorb was refused. A file with the size of a stored one may need no space.
   const storedSizes = new Set<number>();
   await mapInSteps(head?.files ?? [], ({ size }) => storedSizes.add(size));
   const sent = files.filter((file) => !describe(file).shouldIgnore && !storedSizes.has(file.size));

@@ -56,7 +56,7 @@ test('the task of a slow node goes to another one, but a slow link moves none', 
 test('a failed task goes to another node, unless the source lacks a block or the site is full', async () => {
   const inThisSite = new CopysetError('block.unavailable', 'its disks are gone');
   expect(await deal({ a: 1, b: inThisSite, c: 1 })).toMatchObject({ called: 'abca', code: undefined });
-  const full = new CopysetError('disk.full', 'there is no room');
+  const full = new CopysetError('disk.full', 'there is no space');
   expect(await deal({ a: 1, b: full, c: 1 })).toMatchObject({ called: 'abc', code: 'disk.full' });
   const inSource = new CopysetError('block.unavailable', 'it is lost', { details: { isInSource: true } });
   expect(await deal({ a: 1, b: inSource, c: 1 })).toMatchObject({ called: 'abc', code: 'block.unavailable' });

@@ -36,7 +36,7 @@ export type Delivery = {
   readonly isBackground: boolean;
   /** The source has committed the version, so the early parts are kept for longer. */
   readonly isOfVersion?: true | undefined;
-  /** The open upload for which the source has announced the blocks. They are stored only in room that is spare. */
+  /** The open upload for which the source has announced the blocks. They are stored only in spare space. */
   readonly upload?: UploadId | undefined;
 };
 
@@ -139,7 +139,7 @@ export class Carrier {
     const options = { signal, memory: this.#readMemory, isBackground: task.isBackground };
     const { spaceGuard } = this.#context;
     const store = async (session: WriteSession, block: Task['blocks'][number]) => {
-      // The claim comes first, so that a block without room does not cross the link.
+      // The claim comes first, so that a block that does not fit does not cross the link.
       using _ =
         task.upload === undefined ? undefined : await spaceGuard?.claimOptional(block, task.classId, { signal });
       await storeBlock(session, block, { ...options, fetch: () => fetch(block) });

@@ -1,5 +1,5 @@
 /**
- * Downloads blocks from another site. A block waits for room in the window (window.ts), and is then requested in as
+ * Downloads blocks from another site. A block waits for capacity in the window (window.ts), and is then requested in as
  * many pieces as the link's speed calls for (transfer.ts, lane.ts). On a fast link, that is one piece. A data thread
  * then computes the block's name and checksums, and the main thread never touches its bytes.
  */
@@ -124,15 +124,15 @@ export class Downloader {
   }
 
   /**
-   * Waits for room, in the order of the calls, and fetches the block. A call that waits holds no memory. Never wait for
-   * a download while you hold the result of another.
+   * Waits for capacity, in the order of the calls, and fetches the block. A call that waits holds no memory. Never wait
+   * for a download while you hold the result of another.
    *
    * Rejects with `block.unavailable` only if the source cannot read the block, and with `block.damaged` if it sends
    * wrong bytes twice. An outage of up to a minute is waited out.
    */
   async download(wanted: Wanted, options: DownloadOptions = {}): Promise<ArrivedBlock> {
     const { name, bytes = maxManifestBytes } = wanted;
-    // A block that could not be verified is refused before it takes room.
+    // A block that could not be verified is refused before it takes any of the window.
     nameHashOf(name);
     const chargedBytes = Math.max(minChargedBytes, bytes);
     using held = new DisposableStack();

@@ -114,7 +114,7 @@ export class Intake {
 
   /**
    * Works like `receive` for an announced part, while the link is idle. Rejects with `busy` if too many wait, with
-   * `disk.full` if the site has no room to spare, and with `not_found` if the upload ends meanwhile.
+   * `disk.full` if the site has no space to spare, and with `not_found` if the upload ends meanwhile.
    */
   async receiveAnnounced(order: AnnouncedOrder, isWanted: () => boolean, { signal }: CallOptions): Promise<void> {
     const { bucketId, upload } = order;
@@ -135,7 +135,7 @@ export class Intake {
 
   /**
    * A scan skips a part of the log, in which any upload may have ended, and any version may have been deleted. What has
-   * arrived of a version may have taken days, so it is given up only if the scan would lack room.
+   * arrived of a version may have taken days, so it is given up only if the scan would lack space.
    */
   async forgetBeforeScan(link: Omit<Announced, 'upload'>, options: CallOptions): Promise<void> {
     await this.forgetAnnounced(link, options);

@@ -3,7 +3,7 @@ import { abortedError, type CallOptions, throwIfAborted } from '../../../base/as
 import { maxBundle } from './answer.ts';
 import type { LinkMeter } from './link-meter.ts';
 
-/** A window has room for this many blocks, or bundles of smaller ones, if the memory allows it. */
+/** A window holds this many blocks, or bundles of smaller ones, if the memory allows it. */
 const minBlocks = 4;
 const leastWindowMs = 3_000;
 

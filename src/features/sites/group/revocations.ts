@@ -58,7 +58,7 @@ export async function followRevocations(records: GroupRecords, heard: readonly R
     await follow(records, revocation, options);
 }
 
-/** Resolves with false if this site has no room for the revocation. */
+/** Resolves with false if this site cannot store another revocation. */
 async function follow(records: GroupRecords, given: Revocation, options: CallOptions): Promise<boolean> {
   const { kv } = records.deps;
   if (isHome((await records.require(options)).group)) await applyAtHome(records, given, options);

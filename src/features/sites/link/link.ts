@@ -45,7 +45,7 @@ export type LinkOptions = Omit<LinkDependencies, 'onProgress' | 'onSaved' | 'can
 };
 
 const retryPauseMs = 1_000;
-/** Garbage collection gets this long to make room, for example by deleting announced parts, before the link stops. */
+/** Garbage collection gets this long to free space, for example by deleting announced parts, before the link stops. */
 const waitForSpaceMs = 60_000;
 /** A busy link reports at most this often, because each report is a commit in both sites. */
 const minReportPauseMs = 50;
@@ -130,7 +130,7 @@ export class Link {
 
   /**
    * Reports a problem after the second failure in a row, or at once if the error says that the link cannot continue.
-   * A standby does not wait for room, because the home's writes would wait with it.
+   * A standby does not wait for space, because the home's writes would wait with it.
    */
   #noteFailure(error: CopysetError): void {
     const { context, bucket } = this.#options;

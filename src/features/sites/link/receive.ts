@@ -81,7 +81,7 @@ function* cutIntoUnits(run: LinkRun, steps: readonly Step[]): Generator<Step[]> 
     const { version } = step.change;
     const bytes = bucketChangeCodec.encode(step.change).byteLength;
     const own = operationsOf(bucket, step.change) + (mayHaveEarlyParts(run, version) ? operationsForEarlyPart : 0);
-    // An overwrite must be one commit, as it was in the source. So a version needs room for a tombstone after it.
+    // An overwrite must be one commit, as it was in the source. So a version needs space for a tombstone after it.
     const needed = own + (version === undefined ? 0 : operationsOf(bucket, { removed: version }));
     const isFull = operations + needed > maxOperations || recordBytes + bytes > maxRecordBytesPerUnit;
     const isLarge = contentBytes >= maxContentBytesPerUnit || (version !== undefined && !isSmall(version));

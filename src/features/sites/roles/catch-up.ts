@@ -250,7 +250,7 @@ class SharedCalls {
   }
 
   async #start(key: string, lane: Lane, work: Work): Promise<void> {
-    assert(lane.running < maxCallsAtOnce, 'a shared call begins only in a lane with room');
+    assert(lane.running < maxCallsAtOnce, 'a shared call begins only in a lane with a free slot');
     lane.running += 1;
     try {
       await work();

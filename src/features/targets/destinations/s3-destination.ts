@@ -122,7 +122,7 @@ class S3Destination implements Destination {
       for (const { key } of objects) if (key !== folder) yield key.slice(folder.length);
   }
 
-  /** If the metadata has no room for the field that names the source, the ETag stands in for it. */
+  /** If the metadata has no space for the field that names the source, the ETag stands in for it. */
   async originOf(content: Content): Promise<string> {
     const { source, name, version } = content;
     const copy = this.#copyOf(content);

@@ -72,7 +72,7 @@ test('a large bucket is counted in the background, and again only when that coun
   await time.run(work(), 10 * 60_000, 'counting a bucket');
 });
 
-test('a conversion must fit together with those that run, and waits for room if it is forced', async () => {
+test('a conversion must fit together with those that run, and waits for space if it is forced', async () => {
   const time = new SimTime();
   const clock = time.clock();
   const work = async () => {
@@ -96,7 +96,7 @@ test('a conversion must fit together with those that run, and waits for room if 
 
     const forced = place('large', true);
     await clock.sleep(200_000);
-    expect(jobs.running()).toMatchObject([{ waitsFor: expect.stringContaining('room on volume') }]);
+    expect(jobs.running()).toMatchObject([{ waitsFor: expect.stringContaining('space on volume') }]);
     for (let at = 0; at < 10; at++) await put('large', `new ${at}`);
     setCapacity(850_000);
     await expect(place('small')).rejects.toThrow('Other conversions need');
@@ -115,7 +115,7 @@ test('a conversion must fit together with those that run, and waits for room if 
   await time.run(work(), 10 * 60_000, 'a move without space');
 });
 
-test('a refusal names all risks, and a forced conversion that waits for room can be reversed', async () => {
+test('a refusal names all risks, and a forced conversion that waits for space can be reversed', async () => {
   const time = new SimTime();
   const clock = time.clock();
   const work = async () => {

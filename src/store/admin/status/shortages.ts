@@ -22,7 +22,7 @@ function describe(cause: Shortage['cause'], where: string, offer: Offer): string
     );
   const problem =
     cause === 'full'
-      ? `Repair waits for room on ${where}.`
-      : `Background work waits for room on ${where}, because the last space is kept for clients.`;
+      ? `Repair waits for space on ${where}.`
+      : `Background work waits for space on ${where}, because the last space is kept for clients.`;
   return `${problem} Delete objects, or add a disk with ${offer('copyset volume add PATH')}.`;
 }

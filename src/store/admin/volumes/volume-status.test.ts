@@ -13,7 +13,7 @@ import type { MemoryVolume } from '../../volume/memory/memory-volume.ts';
 import { sealBlock } from '../../volume/stored-form.ts';
 import { volumeStatus } from './volume-status.ts';
 
-test('a volume is full when no block fits, and stays so until there is room for two', async () => {
+test('a volume is full when no block fits, and stays so until there is space for two', async () => {
   const memory = await startMemoryStorage({ volumes: 3, bucketDefaults: { blockBytes: 1000 } });
   const storage = { ...memory, layouts: memory.repair.layouts, objects: memory.context };
   const rule = { goneGraceMs: 1_000, silentGraceMs: 1_000 };

@@ -111,7 +111,9 @@ function lastHealth(volumeMonitor: VolumeMonitor, id: VolumeId): VolumeHealth {
   return known.state === 'ok' ? { state: 'silent', sinceMs: 0 } : known;
 }
 
-/** Whether the volume is full. A full volume needs room for two blocks to leave that state, which prevents flapping. */
+/**
+ * Whether the volume is full. A full volume needs space for two blocks to leave that state, which prevents flapping.
+ */
 function isFull({ isFull: wasFull }: RegisteredVolume, { freeBytes }: VolumeUsage, blockBytes: number): boolean {
   return freeBytes < (wasFull ? 2 : 1) * blockBytes;
 }

@@ -71,7 +71,7 @@ async function waitForMoves(
     const short = [...reports.values()]
       .flatMap(({ shortages = [] }) => shortages)
       .find(({ volume }) => holders.has(volume));
-    job.waitFor(short && `room on volume ${short.volume}`);
+    job.waitFor(short && `space on volume ${short.volume}`);
     const offlineHolders = () => offlineVolumes(deps).filter(({ entry }) => holders.has(entry.id));
     const kept = await giveUpGoneDisks(
       deps,

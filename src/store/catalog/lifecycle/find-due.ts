@@ -51,7 +51,7 @@ export type DueQuery = CallOptions & {
 /** One version that the scan has read. */
 export type ScanStep = { readonly key: string; readonly due: DueVersion | undefined };
 
-/** A commit has room for this many expectations about newer versions. */
+/** A commit can hold this many expectations about newer versions. */
 const maxWitnesses = 32;
 
 /** Yields a step for each version under the prefixes of the rules, in the order of the object keys. */

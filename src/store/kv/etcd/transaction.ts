@@ -115,7 +115,7 @@ export class KeySpace {
     const changes: BoundaryChange[] = [];
     for (const key of deletes) if (isBoundary(key)) changes.push({ key, isDeleted: true });
     for (const { key } of put) if (isBoundary(key)) changes.push({ key, isDeleted: false });
-    // Even the largest commit has room for 24 boundaries. The chance that it has more is below 1 in 10^50.
+    // Even the largest commit can hold 24 boundaries. The chance that it has more is below 1 in 10^50.
     return changes.slice(0, maxOperations - ownOperations - put.length - deletes.length);
   }
 

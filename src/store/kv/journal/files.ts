@@ -178,7 +178,7 @@ export async function dropReserve(disk: Disk): Promise<void> {
   await disk.syncDirectory('');
 }
 
-/** Whether the disk has room for a reserve of this size, which requires twice as much free space. */
+/** Whether the disk has space for a reserve of this size, which requires twice as much free space. */
 export async function hasSpaceFor(disk: Disk, bytes: number, options: CallOptions = {}): Promise<boolean> {
   return (await disk.space(options)).freeBytes >= 2 * bytes;
 }

@@ -195,7 +195,7 @@ const codes: Readonly<Record<number, ErrorCode>> = {
   18: 'catalog.damaged', // TOOBIG: no intact row is that large
   19: 'catalog.damaged', // CONSTRAINT: the log already has a revision that is new
   26: 'catalog.damaged', // NOTADB
-  4874: 'disk.full', // IOERR_SHMSIZE: no room for the index of the write-ahead log
+  4874: 'disk.full', // IOERR_SHMSIZE: no space for the index of the write-ahead log
 };
 
 /** Runs `work` and translates its errors. The messages name the file. */

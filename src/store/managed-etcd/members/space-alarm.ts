@@ -9,7 +9,7 @@ import { connectMembers } from './connection.ts';
 import { answerOf } from './dependencies.ts';
 
 const pauseMs = 5_000;
-/** A member has room again below this fraction of the quota. */
+/** A member has space again below this fraction of the quota. */
 const clearAlarmBelow = 0.98;
 
 export function watchSpaceAlarm(node: ManagedNode): void {

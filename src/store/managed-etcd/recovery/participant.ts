@@ -236,7 +236,7 @@ const copyFolder = 'member-copy';
 
 /**
  * Reads the catalog of a member that has no quorum. `--force-new-cluster` makes such a member answer, but rewrites its
- * log, so it runs on a copy of the folder. The member must be stopped. `workDir` is an empty directory with room for
+ * log, so it runs on a copy of the folder. The member must be stopped. `workDir` is an empty directory with space for
  * the member's folder.
  */
 async function withMemberCopy<T>(

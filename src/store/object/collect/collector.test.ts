@@ -104,7 +104,7 @@ describe('the collector', () => {
       expect(await listBlocks(storage)).toEqual([]);
     }));
 
-  test('makes room when the disks of the catalog are full', () =>
+  test('frees space when the disks of the catalog are full', () =>
     live(async () => {
       await leaveGarbage();
       isFull = true;

@@ -195,7 +195,7 @@ export class Sweep {
   }
 
   /**
-   * The reserved disk space is enough for a few trash records. Deleting their blocks makes room for the rest. This
+   * The reserved disk space is enough for a few trash records. Deleting their blocks frees space for the rest. This
    * comes after all deletes, because it fails if the reserve is used up.
    */
   async #useReserve(): Promise<void> {

@@ -80,7 +80,7 @@ class ReadWindow<T extends Releasable> {
     if (this.#parts.length >= maxParts || (!continuesBlock && this.#heldBytes + bytes > this.#limitBytes)) return false;
     const { memory } = this.#context;
     if (memory.waiting > 0 || memory.inUse + bytes > memory.capacity * memoryFraction) return false;
-    // The client's share must keep room for the slices in which the earlier parts are sent.
+    // The client's share must keep space for the slices in which the earlier parts are sent.
     return fitsNow(memory, [bytes, bytes]);
   }
 

@@ -126,7 +126,7 @@ const halves = [...lowHalves, ...lowHalves.map((half) => half << 4)];
 /** Returns the tables of each input. */
 const tablesOf = memoize((rows: readonly Row[]): Uint8Array[] => {
   const [first = []] = rows;
-  assert(rows.length <= maxOutputs && first.length <= maxInputs, 'the kernel has room for every code');
+  assert(rows.length <= maxOutputs && first.length <= maxInputs, 'the kernel is large enough for every code');
   return first.map((_, input) =>
     Uint8Array.from(rows.flatMap((row) => halves.map((half) => times(row[input] as number, half)))),
   );

@@ -377,7 +377,7 @@ test('a compaction does not leave the blocks that it has copied to the garbage c
   expect(buffers.map(({ byteLength }) => byteLength)).toEqual([0]);
 });
 
-test('a put fails at once if a quota refuses it although the disk shows room', async () => {
+test('a put fails at once if a quota refuses it although the disk shows free space', async () => {
   const trial = await Trial.create({}, new MemoryDisk({ direct: true }));
   let refusals = 0;
   trial.disk = withFiles(trial.disk, (file) => ({

@@ -315,7 +315,8 @@ export class Compactor {
     if (this.#hasCopiedDamage || holdsSequence(records, log.position)) await this.#savePosition();
     if (await this.#mayHaveUnknownFrames(segment)) return await this.#leaveForNextStart(segment);
     await this.#remove(segment);
-    // A refused put can leave an empty segment. If its removal counted as room, the put would be repeated forever.
+    // A refused put can leave an empty segment. If its removal counted as freed space, the put would be repeated
+    // forever.
     if (segmentBytes > alignUp(segmentHeaderBytes, writer.alignBytes)) {
       this.#removals += 1;
       this.#waiting.release(true);

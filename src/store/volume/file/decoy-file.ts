@@ -10,7 +10,7 @@ import type { GroupWriter } from './group-writer.ts';
 const path = 'decoy';
 /** The file grows like a segment, because overwriting would be faster. It is emptied at this size. */
 const maxBytes = 32 * 2 ** 20;
-/** With less room than this, the file keeps no space that blocks may need. */
+/** With less space than this, the file keeps no space that blocks may need. */
 const lowSpaceBytes = 2 ** 30;
 
 /** Calls must not overlap each other, and `write` must not overlap another use of the writer. */
@@ -44,7 +44,7 @@ export class DecoyFile {
     await this.#file?.sync().catch(throwIfBug);
   }
 
-  /** Frees the file's space if it is large, or if little room is left for puts. */
+  /** Frees the file's space if it is large, or if little space is left for puts. */
   async trim(availableBytes: number): Promise<void> {
     if (this.#end < (availableBytes < lowSpaceBytes ? 1 : maxBytes)) return;
     this.#end = 0;

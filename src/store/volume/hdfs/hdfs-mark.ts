@@ -5,7 +5,7 @@ import type { MarkFile } from '../mark-file.ts';
 import { type HdfsPlace, uploadsPath } from './place.ts';
 
 const maxBytes = 4096;
-/** A quota must have room for a whole HDFS block, even if the file is small. */
+/** A quota must have space for a whole HDFS block, even if the file is small. */
 const blockBytes = 2 ** 20;
 
 export function hdfsMark(place: HdfsPlace, name: string): MarkFile {

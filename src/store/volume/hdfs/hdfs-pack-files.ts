@@ -4,7 +4,7 @@ import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { PackBody, PackFile, PackFiles } from '../packs/pack-files.ts';
 import { type HdfsPlace, uploadsPath } from './place.ts';
 
-/** A quota must have room for a whole HDFS block, even if the file is small. */
+/** A quota must have space for a whole HDFS block, even if the file is small. */
 const minBlockBytes = 2 ** 20;
 
 export class HdfsPackFiles implements PackFiles {

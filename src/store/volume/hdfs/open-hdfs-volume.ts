@@ -138,7 +138,7 @@ async function freeSpaceMeter(place: HdfsPlace, options: CallOptions): Promise<(
       place.client.freeBytes(),
       place.client.summarize(place.root),
     ]);
-    // HDFS needs room for a whole block whenever it starts a block. Subtracting one also leaves space for deletes.
+    // HDFS needs space for a whole block whenever it starts a block. Subtracting one also leaves space for deletes.
     return Math.max(0, Math.floor(Math.min(free, quotaLeftBytes) / replication) - blockBytes);
   };
 }

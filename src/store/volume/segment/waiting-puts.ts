@@ -1,4 +1,4 @@
-/** The puts that wait until a compaction or merge has made room for them. They continue in the order of arrival. */
+/** The puts that wait until a compaction or merge has freed space for them. They continue in the order of arrival. */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 

@@ -169,7 +169,7 @@ describeClient('hf_xet', client, (tool) => {
     expect(upstream.relay.downloads).toEqual(['file']);
   });
 
-  test('the user is told if the quota has no room for the files', async () => {
+  test('the user is told if the quota has no space for the files', async () => {
     await using site = await TestSite.start('site');
     await site.client().createBucket({ Bucket: 'bucket' });
     await site.admin.setQuota({ bucket: 'bucket', bytes: 2 ** 20 });

@@ -52,7 +52,7 @@ export async function decodeUnit(frame: Uint8Array, base: Uint8Array): Promise<U
   return joinXor(planes, words).subarray(0, base.byteLength);
 }
 
-/** If the output buffer has room to spare, zstd needs only one task in the thread pool. */
+/** If the output buffer has space to spare, zstd needs only one task in the thread pool. */
 function outputBytesFor(bytes: number): number {
   return bytes + 1024;
 }

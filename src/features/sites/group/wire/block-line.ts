@@ -129,7 +129,7 @@ export class BlockLine {
     this.#connection.close(new CopysetError('closed', 'the connection is no longer needed'));
   }
 
-  /** Sends the calls for which there is room. If no caller waits any more, it sets the time at which to close. */
+  /** Sends the calls for which there is capacity. If no caller waits any more, it sets the time at which to close. */
   #continue(): void {
     if (!this.isOpen || this.#isClosed) return;
     for (const call of this.#waiting) {

@@ -55,7 +55,7 @@ export type LogWriterOptions = {
 
 const revisionsPerPage = 200;
 const headsAtOnce = 256;
-/** One commit has room for this many buckets and bytes. A single larger change is committed alone. */
+/** One commit holds at most this many buckets and bytes. A single larger change is committed alone. */
 const maxBucketsPerCommit = 24;
 const maxBytesPerCommit = 256 * KiB;
 /** The key and the header of a batch take about this much. */
