@@ -193,7 +193,7 @@ export type LockState = {
 };
 
 /** Rejects with `read_only` while the catalog is an old copy, because that may have forgotten grants. */
-export async function readLock(kv: Kv, { id }: BucketRecord, name: string, options: CallOptions): Promise<LockState> {
+async function readLock(kv: Kv, { id }: BucketRecord, name: string, options: CallOptions): Promise<LockState> {
   const key = appLockKey(id, name);
   const [store, lock, missing] = await Promise.all([
     readRecord(kv, storeCodec, storeKey, options),
@@ -219,7 +219,7 @@ export function isInForce({ validity }: AppLockRecord, bucket: BucketRecord, sto
 }
 
 /** Returns the lock if it has the token of the fence, and throws `precondition_failed` otherwise. */
-export function requireHeld({ store, lock }: LockState, bucket: BucketRecord, fence: Fence): Stored<AppLockRecord> {
+function requireHeld({ store, lock }: LockState, bucket: BucketRecord, fence: Fence): Stored<AppLockRecord> {
   if (lock?.record.token === fence.token && isInForce(lock.record, bucket, store)) return lock;
   throw lockLost(fence);
 }

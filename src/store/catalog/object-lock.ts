@@ -52,7 +52,7 @@ export function breaksCompliance(lock: VersionLock | undefined, next: VersionLoc
 }
 
 /** Returns the retention that has neither ended nor been bypassed. */
-export function bindingRetention(lock: VersionLock | undefined, { nowMs, bypassesGovernance }: LockCheck) {
+function bindingRetention(lock: VersionLock | undefined, { nowMs, bypassesGovernance }: LockCheck) {
   const retention = lock?.retention;
   if (retention === undefined || retention.untilMs <= nowMs) return undefined;
   return retention.mode === 'GOVERNANCE' && bypassesGovernance === true ? undefined : retention;

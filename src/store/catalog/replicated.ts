@@ -279,7 +279,7 @@ export function linkReportKey(bucket: BucketId, { from, to }: { readonly from: s
   return keyOf('linkReport', idKey(bucket), textKey(from), terminator, textKey(to));
 }
 
-export function linkReportsFrom(bucket: BucketId, source: string): { from: Uint8Array; to: Uint8Array } {
+function linkReportsFrom(bucket: BucketId, source: string): { from: Uint8Array; to: Uint8Array } {
   return rangeOf('linkReport', idKey(bucket), textKey(source), terminator);
 }
 

@@ -27,7 +27,7 @@ import {
  *
  * The order is frozen.
  */
-export const volumeStates = ['active', 'draining', 'retired', 'lost'] as const;
+const volumeStates = ['active', 'draining', 'retired', 'lost'] as const;
 export type VolumeState = (typeof volumeStates)[number];
 
 const fields = {
