@@ -1,7 +1,7 @@
 /** `npm run bench -- NAME` runs bench/NAME/main.ts. The first comment of that file is the text for `--help`. */
 
 import { readFileSync } from 'node:fs';
-import { present } from '../src/base/assert.ts';
+import { assert } from '../src/base/assert.ts';
 import { root } from './process.ts';
 
 const benchmarks = {
@@ -42,12 +42,9 @@ function firstComment(path: string): string {
 if (import.meta.main) {
   const action = chooseAction(process.argv.slice(2));
   if ('run' in action) {
+    assert(process.execve !== undefined, 'Linux and macOS have execve');
     // The benchmark replaces this process, so it receives the signals and decides the exit code.
-    present(process.execve, 'execve')(
-      process.execPath,
-      [process.execPath, ...process.execArgv, ...action.run],
-      process.env,
-    );
+    process.execve(process.execPath, [process.execPath, ...process.execArgv, ...action.run], process.env);
   } else if ('print' in action) {
     console.log(action.print);
   } else {

@@ -22,7 +22,7 @@ import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { present } from '../../src/base/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import { MiB } from '../../src/base/units.ts';
 import { whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { root as ownRoot } from '../../tools/process.ts';
@@ -78,11 +78,8 @@ function restartInIsolation(): void {
   const command = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
   const isolated = whyNoPrivateNetwork() === undefined ? inPrivateNetwork(command, minioAddress) : command;
   const kept = Object.entries(process.env).filter(([name]) => !/^(MALLOC|UV)_/.test(name));
-  present(process.execve, 'execve')(
-    '/usr/bin/env',
-    ['env', 'BENCH_IS_ISOLATED=1', ...isolated],
-    Object.fromEntries(kept),
-  );
+  assert(process.execve !== undefined, 'Linux and macOS have execve');
+  process.execve('/usr/bin/env', ['env', 'BENCH_IS_ISOLATED=1', ...isolated], Object.fromEntries(kept));
 }
 
 /** Returns the absolute path, with a slash at its end. Throws if Copyset cannot run there. */
