@@ -12,6 +12,7 @@ import { managedCatalog } from '../../contracts/options/values.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from '../../server/running-server.ts';
 import type { EdgeServerOptions } from '../../server/start-edge.ts';
 import { refuseOtherFileOwner } from '../../store/startup/directory/file-owner.ts';
+import { stopSignal } from '../common/catch-interrupts.ts';
 import { reportError } from '../common/report-error.ts';
 import { listenerNames, readAddresses } from './dev-site/addresses.ts';
 
@@ -186,27 +187,4 @@ export async function withSavedAddresses(
 function addressOf(url: string): ListenAddress {
   const { hostname, port } = new URL(url);
   return { host: hostname.replace(/^\[|\]$/g, ''), port: Number(port) };
-}
-
-/** Signals within this time count as one, because a single Ctrl-C can arrive twice: directly, and forwarded by npm. */
-const echoMs = 1_000;
-
-/**
- * Returns an AbortSignal that aborts at the first SIGTERM or SIGINT, so that the server can stop cleanly. A second such
- * signal, at least `echoMs` later, ends the process immediately.
- */
-export function stopSignal(): AbortSignal {
-  const stop = new AbortController();
-  let firstMs: number | undefined;
-  const onSignal = (signal: NodeJS.Signals) => {
-    firstMs ??= systemClock.monotonicMs();
-    stop.abort();
-    if (systemClock.monotonicMs() - firstMs < echoMs) return;
-    process.removeAllListeners(signal);
-    process.kill(process.pid, signal);
-    // The kernel ignores that signal for the first process of a container.
-    if (process.pid === 1) process.exit(exitCodes.failed);
-  };
-  for (const signal of ['SIGTERM', 'SIGINT'] as const) process.on(signal, onSignal);
-  return stop.signal;
 }
