@@ -242,6 +242,8 @@ test.each([
   ['function f(kv: Kv): Wrapper<Kv> { return { ...kv, get }; }', 1],
   ['const f = (store: ObjectStore): ObjectStore => ({ get });', 1],
   ['function f(kv: Kv): Wrapper<Kv> { return { get, limits: { ...kv.limits } }; }', 0],
+  ['const f = (keys: KeyStore): KeyStore => ({ findKeyChain });', 1],
+  ['const f = (kv: Kv): KeyStore => ({ findKeyChain });', 0],
   ['function f(kv: Kv): Kv { return withCommit(kv, commit); }', 0],
 ])('the wrapper `%s` has %i violations', (text, count) => {
   expect(messages('src/store/kv/x.ts', text)).toHaveLength(count);

@@ -17,7 +17,7 @@ function silentWrappers({ path, lines, lineOf, visit }: Source): Violation[] {
   const check = ({ params, returnType, body }: FunctionNode | ArrowFunctionExpression) => {
     const returned = returnType ? textOf(returnType) : '';
     const isDeclared = returned.startsWith(': Wrapper<');
-    const wraps = contract.test(returned) && params.some((each) => contract.test(textOf(each)));
+    const wraps = contract.test(returned) && params.some((each) => textOf(each).endsWith(returned));
     if (!isDeclared && !wraps) return;
     const last = body?.type === 'BlockStatement' ? body.body.at(-1) : body;
     const result = last?.type === 'ReturnStatement' ? last.argument : last;

@@ -3,7 +3,7 @@ import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { edgeServices } from './edge-store.ts';
 
-test("an edge's store refers writes and checkpoints to the upstream, and reads of a bucket that it has not listed", async () => {
+test('an edge refers writes, checkpoints and reads of a bucket that it has not listed to the upstream', async () => {
   const { context, store } = await startMemoryStorage({ volumes: 3 });
   const [bucket, key, headers] = ['models', 'key', { metadata: {} }];
   await store.createBucket(bucket);
