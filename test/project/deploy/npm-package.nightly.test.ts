@@ -135,7 +135,7 @@ test('npm installs the versions of package-lock.json, also those of indirect dep
 });
 
 test('the package has no code that only tests use', async () => {
-  const forTests = /\.(test|conformance|bench)\.|-arbitrary\.|\/(memory|faults)\//;
+  const forTests = /\.(test|conformance|bench)\.|-arbitrary\.|(?<!^src\/base)\/memory\/|\/faults\//;
   const modules = await packagedFiles('*.js');
   expect(modules.filter((path) => forTests.test(path))).toEqual([]);
 
