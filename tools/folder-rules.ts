@@ -3,6 +3,7 @@
 /** These modules select drivers. Others may import only the types of a driver. */
 export const driverUsers: readonly string[] = [
   'store/migrations',
+  'store/disk-cache',
   'store/startup',
   'store/managed-etcd',
   'store/runtime',

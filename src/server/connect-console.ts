@@ -64,7 +64,7 @@ export function connectConsole(
   const { s3Url, consoleUrl, region } = options;
   return async (admin) => {
     const { createConsole } = await import('../api/console/console.ts');
-    const { EndedTokens } = await import('../store/access/ended-tokens.ts');
+    const { EndedTokens } = await import('../api/console/ended-tokens.ts');
     return createConsole({
       ...access,
       ...admin,

@@ -3,12 +3,12 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Random } from '../../base/random.ts';
 import type { RoleStatus } from '../../contracts/admin/role-service.ts';
-import type { EndedTokens } from '../../store/access/ended-tokens.ts';
 import type { HandlerOptions } from '../admin/http/handle.ts';
 import type { AdminForBrowsers } from '../admin/http/server.ts';
 import type { KeyGateOptions } from '../admin/key-gate.ts';
 import type { SignOnSettings } from '../openid/sign-on.ts';
 import type { S3Options } from '../s3/server.ts';
+import type { EndedTokens } from './ended-tokens.ts';
 
 export type SignOnDependencies = {
   readonly settings: SignOnSettings;

@@ -18,7 +18,6 @@ import { StepBudget } from '../../contracts/policy/step-budget.ts';
 import { type HeaderPair, signHeaders } from '../../contracts/s3/sigv4/sign.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { teamOf } from '../../store/access/credentials.ts';
-import type { Token } from '../../store/access/ended-tokens.ts';
 import {
   type Grant,
   issueTemporaryCredentials,
@@ -30,6 +29,7 @@ import type { Sender } from '../s3/sender-context.ts';
 import { Authenticator } from '../s3/signature/authenticate.ts';
 import { readCookie, setCookie } from './cookies.ts';
 import type { ConsoleDependencies } from './dependencies.ts';
+import type { Token } from './ended-tokens.ts';
 import { seal, unseal } from './seal.ts';
 import type { Visit } from './visit.ts';
 

@@ -119,6 +119,3 @@ export const hashMetadata = 'hub-hash';
 export function hubEndpoint(endpoint: string, bucket: string): string {
   return `${endpoint.replace(/(?<!\/)\/+$/, '')}/_hf/${bucket}`;
 }
-
-/** Whether a version with this key can have a content id, by which a quota counts its copies once. */
-export const mayShareContent = isInRepository;

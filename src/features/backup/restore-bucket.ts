@@ -31,9 +31,8 @@ import {
 } from '../../store/catalog/records/bucket.ts';
 import { readRecord, type Stored } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
-import { codedPlacement } from '../../store/object/buckets.ts';
+import { placementWithCode } from '../../store/object/buckets.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import { classWithCode } from '../../store/replica/coded-classes.ts';
 
 /** `saved` is the bucket in the snapshot, and `name` is its name in the store. */
 export type BucketTask = {
@@ -168,7 +167,7 @@ export async function closeBucket(
 async function savedCode({ kv }: ObjectContext, saved: BucketRecord, options: CallOptions) {
   const code = codeOfClass(classOf(saved));
   try {
-    return code && codedPlacement(await classWithCode(kv, { code }, options));
+    return code && (await placementWithCode(kv, code, options));
   } catch (error) {
     if (!isCopysetError(error, 'precondition_failed')) throw error;
     return undefined;

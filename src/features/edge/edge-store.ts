@@ -9,7 +9,6 @@ import type { Forward, Forwarder } from '../../api/s3/forwarded-request.ts';
 import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
-import { shareOfCopies } from '../../store/disk-cache/eviction-order.ts';
 import type { Checkpoints } from '../../store/object/checkpoint-contract.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { readableOf, storedBytes, storedRange, withCipher } from '../../store/object/encryption/read-plain.ts';
@@ -188,8 +187,7 @@ class Reads {
     if (fetcher.cache.failure !== undefined) return 0;
     const share = 1 / 2 / Math.max(1, this.#cold.size);
     if (fetcher.fleet === undefined) return Math.min(maxAheadBytes, share * freeBytes());
-    const availableBytes = Math.max(shareOfCopies * freeBytes(), fetcher.cache.budgetBytes - fetcher.cache.usedBytes);
-    return Math.min(maxAheadInFleetBytes, share * availableBytes);
+    return Math.min(maxAheadInFleetBytes, share * fetcher.cache.spaceForCopies(freeBytes()));
   }
 
   /** Fetches the blocks behind the range if the client reads the object in consecutive ranges. */

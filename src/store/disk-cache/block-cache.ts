@@ -37,7 +37,7 @@ import {
   storedBytesOf,
   toStoredForm,
 } from '../volume/stored-form.ts';
-import { EvictionOrder } from './eviction-order.ts';
+import { EvictionOrder, shareOfCopies } from './eviction-order.ts';
 
 export type BlockCacheOptions = {
   readonly disk: Disk;
@@ -175,6 +175,11 @@ export class BlockCache {
         if (block !== undefined) blocks.set(name, { ...block, isCopy: isCopy(name) });
       });
     }
+  }
+
+  /** The bytes of copies that fit without evicting each other, if pins leave `unpinnedBytes` of the budget. */
+  spaceForCopies(unpinnedBytes: number): number {
+    return Math.max(shareOfCopies * unpinnedBytes, this.budgetBytes - this.usedBytes);
   }
 
   /** Stores a verified block durably. Resolves with false if there is no space, or if the disk fails or hangs. */

@@ -12,6 +12,7 @@ import { changedNamespaces, noNamespaces } from '../../contracts/hub/namespaces.
 import { newPublicAccessBlock } from '../../contracts/s3/acl.ts';
 import { checkBucketName, refuseReservedName } from '../../contracts/s3/names.ts';
 import type { BucketChangeOptions, NotificationRule } from '../../contracts/s3/notifications.ts';
+import type { ErasureCode } from '../../contracts/storage/erasure-code.ts';
 import { codeOfClass, isCodedClass } from '../../contracts/storage/erasure-code.ts';
 import { type BucketId, newId } from '../../contracts/storage/ids.ts';
 import { addBucket, type BucketPlacement, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
@@ -33,6 +34,8 @@ import type { VersionRecord } from '../catalog/records/version.ts';
 import { isReplicated, requireHome } from '../catalog/replicated.ts';
 import { realIdOf, versionIdOf } from '../catalog/stamps.ts';
 import type { UploadRecord } from '../catalog/uploads.ts';
+import type { Kv } from '../kv/kv.ts';
+import { classWithCode } from '../replica/coded-classes.ts';
 import type { ObjectContext } from './context.ts';
 import { wrapContentKey } from './encryption/content-keys.ts';
 import type { BucketEncryption } from './encryption/encryption.ts';
@@ -215,6 +218,11 @@ export function defaultQuorum(copies: number): number {
 export function codedPlacement(classId: number): BucketPlacement {
   const copies = present(codeOfClass(classId), 'the code of the class').parity + 1;
   return { classId, copies, writeQuorum: defaultQuorum(copies) };
+}
+
+/** Creates the code's placement class if necessary. Rejects with `precondition_failed` if the site cannot hold it. */
+export async function placementWithCode(kv: Kv, code: ErasureCode, options: CallOptions): Promise<BucketPlacement> {
+  return codedPlacement(await classWithCode(kv, { code }, options));
 }
 
 function checkOptions({ limits }: ObjectContext, options: Omit<BucketOptions, 'md5Etags'>): void {

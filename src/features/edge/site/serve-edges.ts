@@ -21,7 +21,7 @@ import { groupCodec, groupKey } from '../../../store/catalog/records/group.ts';
 import { versionCodec, versionKey } from '../../../store/catalog/records/version.ts';
 import { isReplicated, mayLackVersions, readCompleteMs, sitesOf } from '../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
-import { walkWithCachedNodes } from '../../../store/object/content/read-content.ts';
+import { walkWithCachedNodes } from '../../../store/object/content/manifest.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import { serveBlocks } from '../../sites/blocks/serve-blocks.ts';
 import type { GroupDependencies } from '../../sites/group/dependencies.ts';

@@ -3,7 +3,7 @@
 import { assert } from '../../../base/assert.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { mayShareContent } from '../../../contracts/hub/layout.ts';
+import { isInRepository } from '../../../contracts/hub/layout.ts';
 import { planLockCopies } from '../../../store/catalog/app-locks.ts';
 import { planVersions } from '../../../store/catalog/plan-versions.ts';
 import { type BucketRecord, bucketCodec, sharedSettings, tracksUsage } from '../../../store/catalog/records/bucket.ts';
@@ -33,7 +33,7 @@ export function operationsOf(bucket: BucketRecord, change: BucketChange): number
   const { version, removed, upload, part, endedUpload, lock, endedLock } = change;
   const forOpen = (upload ?? part ?? endedUpload ?? lock ?? endedLock) === undefined ? 0 : 5;
   if (forOpen > 0 && version === undefined) return forOpen;
-  const forContent = mayShareContent((version ?? removed)?.key ?? '') ? operationsPerContent : 0;
+  const forContent = isInRepository((version ?? removed)?.key ?? '') ? operationsPerContent : 0;
   return (removed === undefined ? 3 : 5) + forContent + forOpen + (tracksUsage(bucket) ? 1 : 0);
 }
 

@@ -6,7 +6,7 @@ import { findBucket } from '../../catalog/buckets.ts';
 import type { BlockRef } from '../../catalog/codec.ts';
 import { versionCodec, versionsIn } from '../../catalog/records/version.ts';
 import { scanRecords } from '../../catalog/stored.ts';
-import { walkWithCachedNodes } from '../../object/content/read-content.ts';
+import { walkWithCachedNodes } from '../../object/content/manifest.ts';
 import type { Storage } from '../../startup/storage.ts';
 
 const measuredVersion = versionCodec.only('key', 'isDeleteMarker', 'bytes', 'classId', 'blocks', 'manifest');

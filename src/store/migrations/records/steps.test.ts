@@ -6,6 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { zstdDecompressSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
+import { endedTokensCodec } from '../../../api/console/ended-tokens.ts';
 import { present } from '../../../base/assert.ts';
 import { compareBytes, hex, utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
@@ -40,7 +41,6 @@ import { logBatchCodec, logHeadCodec } from '../../catalog/records/bucket-log.ts
 import { damageCodec } from '../../catalog/records/damage.ts';
 import { dataKeyCodec } from '../../catalog/records/data-key.ts';
 import { dateCodec } from '../../catalog/records/date.ts';
-import { endedTokensCodec } from '../../catalog/records/ended-tokens.ts';
 import { eventCodec, eventKey } from '../../catalog/records/event.ts';
 import { groupCodec } from '../../catalog/records/group.ts';
 import { growthCodec } from '../../catalog/records/growth.ts';

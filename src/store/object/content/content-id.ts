@@ -5,7 +5,7 @@
  */
 
 import { startHash } from '../../../base/hash/hash.ts';
-import { mayShareContent } from '../../../contracts/hub/layout.ts';
+import { isInRepository } from '../../../contracts/hub/layout.ts';
 import type { NewVersion } from '../../catalog/versions.ts';
 import { declaredHash } from './declared-hash.ts';
 
@@ -13,7 +13,7 @@ const idBytes = 16;
 
 /** Whether a new version with this key and these headers gets a content id. */
 export function isHubFile(version: Pick<NewVersion, 'key' | 'metadata'>): boolean {
-  return declaredHash(version) !== undefined && mayShareContent(version.key);
+  return declaredHash(version) !== undefined && isInRepository(version.key);
 }
 
 /** Gives the file of a hub an id, unless it has one. */

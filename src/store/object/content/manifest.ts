@@ -356,3 +356,15 @@ export class ManifestNodes {
     }
   }
 }
+
+/** Works like `walkContent`, with the cache of manifest nodes. */
+export function walkWithCachedNodes(
+  context: Required<WalkContext> & { readonly nodes?: ManifestNodes | undefined },
+  content: Content,
+  options: Omit<WalkOptions, 'readNode'>,
+): Iterable<PlacedRef> | AsyncIterable<PlacedRef> {
+  const { blocks, nodes } = context;
+  const readNode =
+    nodes && ((block: BlockLocation, call: CallOptions) => nodes.read(block.name, () => blocks.read(block, call)));
+  return walkContent(context, content, { ...options, readNode, rereadsNodes: nodes !== undefined });
+}

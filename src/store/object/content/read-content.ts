@@ -2,6 +2,7 @@
  * Fetches content in order, as pieces: ranges of files in the page cache if possible, and otherwise verified bytes in
  * memory, which count against the budget until they are released. The next pieces are fetched while one is being sent.
  */
+
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';
 import type { Permit } from '../../../base/async/semaphore.ts';
@@ -18,7 +19,7 @@ import { minFileRangeBytes, smallRangeBytes } from '../../replica/piece.ts';
 import type { ObjectContext } from '../context.ts';
 import type { BlockPart } from '../read-ahead/pieces.ts';
 import { maxCachedBytes } from './cached-blocks.ts';
-import { onlyReference, type PlacedRef, type WalkOptions, walkContent } from './manifest.ts';
+import { onlyReference, type PlacedRef, walkWithCachedNodes } from './manifest.ts';
 import { inWindow, type WindowPart } from './read-window.ts';
 
 export type Window = {
@@ -66,18 +67,6 @@ export function readContent(
     }
   }
   return inWindow(context, content.classId, parts());
-}
-
-/** Works like `walkContent`, with the cache of manifest nodes. */
-export function walkWithCachedNodes(
-  context: ObjectContext,
-  content: Content,
-  options: Window & Omit<WalkOptions, 'readNode'>,
-): Iterable<PlacedRef> | AsyncIterable<PlacedRef> {
-  const { blocks, nodes } = context;
-  const readNode =
-    nodes && ((block: BlockLocation, call: CallOptions) => nodes.read(block.name, () => blocks.read(block, call)));
-  return walkContent(context, content, { ...options, readNode, rereadsNodes: nodes !== undefined });
 }
 
 /**

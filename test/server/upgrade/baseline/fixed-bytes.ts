@@ -1,5 +1,6 @@
 /** Encodes the keys of each kind of catalog record, and each kind of frame of the node protocol. */
 
+import { endedTokensKey } from '../../../../src/api/console/ended-tokens.ts';
 import { hex } from '../../../../src/base/bytes.ts';
 import { CopysetError } from '../../../../src/base/errors.ts';
 import type { BlockName } from '../../../../src/contracts/storage/block-name.ts';
@@ -39,7 +40,6 @@ import { contentCountKey } from '../../../../src/store/catalog/records/content-c
 import { damageKey } from '../../../../src/store/catalog/records/damage.ts';
 import { dataKeyKey } from '../../../../src/store/catalog/records/data-key.ts';
 import { dateKey } from '../../../../src/store/catalog/records/date.ts';
-import { endedTokensKey } from '../../../../src/store/catalog/records/ended-tokens.ts';
 import { eventKey } from '../../../../src/store/catalog/records/event.ts';
 import { groupKey } from '../../../../src/store/catalog/records/group.ts';
 import { growthKey } from '../../../../src/store/catalog/records/growth.ts';

@@ -2,10 +2,9 @@ import { expect, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
-import { allEndedTokens } from '../catalog/records/ended-tokens.ts';
-import { type Kv, withCommit } from '../kv/kv.ts';
-import { MemoryKv } from '../kv/memory/memory-kv.ts';
-import { EndedTokens } from './ended-tokens.ts';
+import { type Kv, withCommit } from '../../store/kv/kv.ts';
+import { MemoryKv } from '../../store/kv/memory/memory-kv.ts';
+import { allEndedTokens, EndedTokens } from './ended-tokens.ts';
 
 const newKv = () => new MemoryKv({ random: seededRandom(1) });
 const start = (kv: Kv, nowMs = 0) =>

@@ -2,22 +2,46 @@
  * Remembers the tokens that have ended before they expire: used sign-in links and closed sessions of the console. They
  * are in the catalog, so that all nodes and later starts refuse them.
  */
+
 import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash/hash.ts';
 import {
-  allEndedTokens,
-  type EndedTokensRecord,
-  endedTokensCodec,
-  endedTokensKey,
-} from '../catalog/records/ended-tokens.ts';
-import { asRead, commitEach, readRecord, transact } from '../catalog/stored.ts';
-import type { Kv } from '../kv/kv.ts';
+  defineRecord,
+  keyOf,
+  listField,
+  type RecordOf,
+  rangeOf,
+  recordField,
+  required,
+  textField,
+  uintField,
+} from '../../store/catalog/codec.ts';
+import { asRead, commitEach, readRecord, transact } from '../../store/catalog/stored.ts';
+import type { Kv } from '../../store/kv/kv.ts';
 
 /** The tokens of one scope cannot push out those of another. */
 export type Token = { readonly scope: string; readonly id: string; readonly expiresAtMs: number };
+
+const tokenFields = { id: required(1, textField), expiresAtMs: required(2, uintField) };
+
+const fields = {
+  /** The token that expires first comes first. */
+  tokens: required(1, listField(recordField(defineRecord('ended token', 1, tokenFields)))),
+  /** All tokens that expire up to this time count as ended, because one of them did not fit into the list. */
+  throughMs: required(2, uintField),
+};
+
+type EndedTokensRecord = RecordOf<typeof fields>;
+export const endedTokensCodec = defineRecord('ended tokens', 1, fields);
+export const allEndedTokens = rangeOf('endedTokens');
+
+/** `digest` is the hash of the scope, whose name can be long. */
+export function endedTokensKey(digest: Uint8Array): Uint8Array {
+  return keyOf('endedTokens', digest);
+}
 
 type Dependencies = {
   readonly kv: Kv;
@@ -39,7 +63,7 @@ export class EndedTokens {
 
   /** Rejects if the catalog fails. */
   async has(token: Token, options: CallOptions): Promise<boolean> {
-    return includes((await readRecord(this.#deps.kv, endedTokensCodec, keyOf(token), options))?.record, token);
+    return includes((await readRecord(this.#deps.kv, endedTokensCodec, keyOfToken(token), options))?.record, token);
   }
 
   /** Like `has`, but resolves with undefined if the catalog fails or is slow. */
@@ -59,7 +83,7 @@ export class EndedTokens {
 
   async #store(token: Token, options: CallOptions): Promise<boolean> {
     const { kv, clock } = this.#deps;
-    const key = keyOf(token);
+    const key = keyOfToken(token);
     const first = await readRecord(kv, endedTokensCodec, key, options);
     // A catalog that rejects writes can still tell that the token has ended.
     if (includes(first?.record, token)) return false;
@@ -95,7 +119,7 @@ export class EndedTokens {
   }
 }
 
-function keyOf({ scope }: Token): Uint8Array {
+function keyOfToken({ scope }: Token): Uint8Array {
   return endedTokensKey(sha256(utf8(scope)));
 }
 
