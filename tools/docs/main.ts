@@ -8,11 +8,12 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { errorCodes } from '../../src/base/errors.ts';
 import { operationNames, operationOf } from '../../src/contracts/admin/operations.ts';
 import { routes } from '../../src/features/hub/routes.ts';
+import { directoryOf } from '../interfaces.ts';
 import { folders, modules } from '../layers.ts';
 import { root } from '../process.ts';
 import { printAlertRules, printRunbooks } from './alerts.ts';
 import { printCommands, printOptions } from './command-tables.ts';
-import { printFolders, printModules } from './module-tables.ts';
+import { printFolders, printInterface, printModules } from './module-tables.ts';
 import { printResultSchemas, resultSchemasPath } from './result-schemas.ts';
 import {
   printCodes,
@@ -44,11 +45,13 @@ export const generatedParts: readonly GeneratedPart[] = [
     name: 'modules',
     print: () => printModules(folder),
   })),
-  ...Object.entries(modules).map(([module, { purpose }]) => ({
-    path: `${['planner', 'console'].includes(module) ? module : `src/${module}`}/README.md`,
-    name: 'purpose',
-    print: () => purpose.join(' '),
-  })),
+  ...Object.entries(modules).flatMap(([module, { purpose }]) => {
+    const path = `${directoryOf(module)}/README.md`;
+    return [
+      { path, name: 'purpose', print: () => purpose.join(' ') },
+      { path, name: 'interface', print: () => printInterface(module) },
+    ];
+  }),
 ];
 
 function printAdminOperations(): string {

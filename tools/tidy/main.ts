@@ -1,11 +1,13 @@
 /** Project rules that no other tool checks; part of `npm run check`. */
 import { glob, readFile } from 'node:fs/promises';
+import { readInterfaces } from '../interfaces.ts';
 import { root } from '../process.ts';
 import { bannedUses, noLeftovers, noModuleState } from './bans.ts';
 import { layering, noCycles } from './layering.ts';
 import { noPacking } from './packing.ts';
 import { slowPatterns } from './patterns.ts';
 import { quotedCommands } from './printed-commands.ts';
+import { privateFiles } from './private-files.ts';
 import { sizes } from './sizes.ts';
 import { parseSource, type Rule, type Source, type Violation } from './source.ts';
 import { noTestsOfWording } from './wording.ts';
@@ -43,7 +45,7 @@ if (import.meta.main) {
   const sources = await readTree('{src,planner,console,deploy,tools,test,bench}/**/*.{ts,tsx}');
   const launchers = await readTree('bin/*.mjs');
   const slow = await slowPatterns([...sources, ...launchers], verdictsFile);
-  const violations = [...findViolations(sources), ...slow];
+  const violations = [...findViolations(sources), ...privateFiles(sources, readInterfaces()), ...slow];
   for (const { path, line, message } of violations) console.error(`${path}:${line} ${message}`);
   process.exitCode = violations.length === 0 ? 0 : 1;
 }

@@ -1,3 +1,4 @@
+/** The options for OpenID providers. */
 import { anyText, list, path } from '../../base/config/value.ts';
 import { scoped } from '../../contracts/options/scope.ts';
 import { inTopic } from '../../contracts/options/topics.ts';

@@ -1,3 +1,4 @@
+/** The options of the S3 API. */
 import { address, addressRange, hostName, list, oneOf, path } from '../../base/config/value.ts';
 import { scoped } from '../../contracts/options/scope.ts';
 import { sharedOptions } from '../../contracts/options/shared.ts';

@@ -1,3 +1,4 @@
+/** A bounded memory of ids that were seen recently. */
 import { BoundedMap } from './bounded-map.ts';
 
 /** Remembers the latest ids of each scope, in bounded memory. One scope cannot push out the ids of the others. */

@@ -1,3 +1,4 @@
+/** Tells a locked directory from its copies. */
 import { stat } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 /**
  * A team is the party for which shares, limits and usage are counted. Its name is `user:NAME`, `role:NAME`, `root` or
- * `anonymous`. store/access/teams.ts finds the team of a sender. The work for an edge counts for `edge:NAME`, and the
- * blocks that are exchanged with another site for `site:NAME`.
+ * `anonymous`. store/access/credentials.ts finds the team of a sender. The work for an edge counts for `edge:NAME`, and
+ * the blocks that are exchanged with another site for `site:NAME`.
  */
 
 /** Rates per second, for each node. A missing rate is unlimited. */

@@ -1,3 +1,4 @@
+/** Recognizes the directory of an edge, and prints its status. */
 import type { CommandContext } from '../../clients/terminal/command.ts';
 import { describeFront } from '../../clients/terminal/describe-front.ts';
 import { describeSaved } from '../../clients/terminal/describe-links.ts';

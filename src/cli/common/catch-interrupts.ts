@@ -1,3 +1,4 @@
+/** Lets a command clean up when it is interrupted. */
 import { systemClock } from '../../base/clock.ts';
 import { exitCodes } from '../../clients/terminal/command.ts';
 

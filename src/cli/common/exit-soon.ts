@@ -1,3 +1,4 @@
+/** Ends the process although work is pending that cannot be canceled. */
 import { ifStillRunningAfter } from '../../base/clock.ts';
 
 const graceMs = 3_000;

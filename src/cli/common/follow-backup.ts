@@ -1,3 +1,4 @@
+/** Prints the progress and the result of a backup job. */
 import type { CommandContext, ExitCode } from '../../clients/terminal/command.ts';
 import type { BackupProgress, BackupResult } from '../../contracts/admin/backup-service.ts';
 import { followProgress } from './progress.ts';

@@ -1,3 +1,4 @@
+/** Builds an S3 client for an endpoint. */
 import type { S3Client, S3ClientOptions } from './client.ts';
 import { bucketOperations } from './operations/buckets.ts';
 import { checkpointOperations } from './operations/checkpoints.ts';

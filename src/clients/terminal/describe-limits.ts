@@ -1,3 +1,4 @@
+/** The limits of a team in words. */
 import type { TeamLimits } from '../../base/teams/team.ts';
 import { printBytes, printCount } from './print.ts';
 

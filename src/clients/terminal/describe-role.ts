@@ -1,3 +1,4 @@
+/** The members of a role in words. */
 import type { RoleStatus } from '../../contracts/admin/role-service.ts';
 
 /** Says who may assume a role, for the command line and the console. */

@@ -1,3 +1,4 @@
+/** Finds the volumes that share a disk. */
 import type { VolumeStatus } from './volume-service.ts';
 
 type Located = { readonly id: string; readonly node?: string | undefined; readonly device?: string | undefined };

@@ -1,3 +1,4 @@
+/** The paths of the admin API, and the lines of its responses. */
 import { toCopysetError, type WireError } from '../../base/errors.ts';
 
 export type Line = { readonly value: unknown } | { readonly end: true } | { readonly error: WireError };

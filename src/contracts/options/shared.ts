@@ -1,3 +1,4 @@
+/** The options that both servers and commands have. */
 import { path } from '../../base/config/value.ts';
 import { scoped } from './scope.ts';
 import { regionName } from './values.ts';

@@ -1,3 +1,4 @@
+/** The options for webhooks. */
 import { integer, path, splitList, type ValueType } from '../../base/config/value.ts';
 import { scoped } from '../../contracts/options/scope.ts';
 import { inTopic } from '../../contracts/options/topics.ts';

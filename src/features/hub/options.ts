@@ -1,3 +1,4 @@
+/** The options of the hub and its mirror. */
 import { anyText, duration, list, oneOf, path, type ValueType } from '../../base/config/value.ts';
 import { scoped } from '../../contracts/options/scope.ts';
 import { inTopic } from '../../contracts/options/topics.ts';

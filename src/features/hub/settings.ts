@@ -1,3 +1,4 @@
+/** The settings with which the hub runs. */
 import { CopysetError } from '../../base/errors.ts';
 import { readSecretText } from '../../contracts/options/secret-files.ts';
 import { checkBucketName } from '../../contracts/s3/names.ts';

@@ -1,3 +1,4 @@
+/** The options for replication between sites. */
 import { address, bytes, duration, integer, oneOf, type ValueType } from '../../base/config/value.ts';
 import { dayMs, GiB, MiB } from '../../base/units.ts';
 import { scoped } from '../../contracts/options/scope.ts';

@@ -1,3 +1,4 @@
+/** Moves the objects of a bucket to its new placement. */
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { BackgroundJob, JobRules, JobRunner } from '../../base/jobs/runner.ts';

@@ -219,7 +219,7 @@ export type PartOptions = CallOptions & Charged & Internal & Digests;
 /**
  * Where a part lies in its file, in bytes. With this, the parts of a safetensors file are cut at its tensors. The store
  * finds the header in the first part by itself. Later parts need `sections`, the offsets at which the file's sections
- * end; see tensors/boundaries.ts.
+ * end; see contracts/checkpoints/safetensors/boundaries.ts.
  */
 export type PartPlace = {
   readonly offset: number;

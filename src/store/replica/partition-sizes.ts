@@ -1,3 +1,4 @@
+/** How much data each partition has. */
 import { partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
 import type { BlockInventory, SampleOptions } from './inventory.ts';
 

@@ -1,3 +1,4 @@
+/** The options of the store: its volumes, caches, nodes, keys and maintenance. */
 import {
   address,
   bytes,

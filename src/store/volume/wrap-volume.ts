@@ -1,3 +1,4 @@
+/** Builds a volume that changes some calls of another. */
 import type { Volume } from './volume.ts';
 
 /** Returns a volume that passes everything on to `volume`, except what `changes` replaces. */

@@ -1,3 +1,4 @@
+/** The Date header of responses. */
 import type { Clock } from '../../../base/clock.ts';
 import { httpTime } from '../fields/values.ts';
 

@@ -1,3 +1,4 @@
+/** The token with which an edge finds its site and proves who it is. */
 import { printChecked, readChecked } from '../../../base/encryption/checked-text.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError } from '../../../base/errors.ts';

@@ -1,4 +1,4 @@
-/** The positions of scrubs and of the searches for missing blocks. They are stored inside job-position.ts. */
+/** The positions of scrubs and of the searches for missing blocks. They are stored by positions.ts. */
 import {
   bytesField,
   defineRecord,

@@ -1,3 +1,4 @@
+/** How a placement class divides its partitions among volumes. */
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { kindOf, type VolumeEntry } from '../../catalog/records/volume-entry.ts';
 import type { ClassLayout } from '../../layout/layout.ts';

@@ -1,5 +1,5 @@
 /**
- * Volumes at an S3 endpoint. Their URL is described in clients/s3/location.ts; config/volume-location.ts
+ * Volumes at an S3 endpoint. Their URL is described in clients/s3/location.ts; contracts/storage/volume-location.ts
  * reads `capacity` and `copies`. The catalog records the URL, so the files that it names must exist on every
  * server of the store.
  */

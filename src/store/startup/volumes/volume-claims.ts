@@ -41,7 +41,7 @@ import type { Volume } from '../../volume/volume.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';
 import { ClaimWriter } from './claim-writer.ts';
 
-/** `holder` identifies this data directory on this machine; see directory/holder.ts. */
+/** `holder` identifies this data directory on this machine; see base/os/lock-holder.ts. */
 type Dependencies = {
   readonly clock: Clock;
   readonly random: Random;

@@ -2,7 +2,7 @@
  * A standby applies changes in order, and every write, lock renewal and latest read waits until it has applied all of
  * them. A version whose data still had to cross the link would therefore stop its bucket. So the data goes first:
  *
- * 1. While the data arrives, the home has the standby fetch it, and keep it as early parts (catalog/early-parts.ts).
+ * 1. While the data arrives, the home has the standby fetch it, and keep it as early parts (catalog/uploads.ts).
  *    The body of a PUT is read only as fast as the link carries it (write-transfer.ts).
  * 2. Before the commit, the home names the whole content. The standby fetches what it still lacks, and records one
  *    early part for all of it.
