@@ -18,10 +18,8 @@ import { startHub } from '../features/hub/start.ts';
 import { startHubCleanup } from '../features/hub/start-cleanup.ts';
 import { type SharedListener, startSitesFeature } from '../features/sites/start.ts';
 import { startTargets } from '../features/targets/start.ts';
-import { startMoreCopies } from '../store/admin/buckets/more-copies.ts';
 import { joinServices } from '../store/admin/feature.ts';
 import type { ServiceDependencies } from '../store/admin/service-dependencies.ts';
-import { reportPublicAcls } from '../store/admin/status/public-acls.ts';
 import type { Cluster } from '../store/cluster/cluster.ts';
 import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
 import { lockDirectory, openStore, type StoreEnvironment } from '../store/runtime/open-store.ts';
@@ -139,8 +137,7 @@ async function startInto(
     keyShares,
     rivals,
     startCheckpoints(host),
-    startMoreCopies(host),
-    reportPublicAcls(host),
+    ...store.watchBuckets(host),
   ] as const;
   const serviceDeps: ServiceDependencies = {
     ...(await store.startAdministration(host)),

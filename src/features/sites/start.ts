@@ -19,7 +19,6 @@ import { managedCatalog } from '../../contracts/options/values.ts';
 import type { Feature, Host } from '../../store/admin/feature.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplicated, isWriter } from '../../store/catalog/replicated.ts';
-import { findDoubtful } from '../../store/maintenance/check-contents.ts';
 import type { LossSearch } from '../../store/maintenance/loss-search.ts';
 import type { BlockThreads } from '../../store/rpc/blocks/block-threads.ts';
 import { Arbiter } from '../../store/startup/catalog/arbiter.ts';
@@ -123,7 +122,7 @@ type SitesHost = Host<SiteSettings> & {
   /** Whether the volumes are so full that garbage collection must free space. */
   readonly isSpaceNeeded: () => boolean;
   readonly isCatalogReadOnly: () => boolean;
-  readonly losses: Pick<LossSearch, 'current'>;
+  readonly losses: Pick<LossSearch, 'current' | 'findDoubtful'>;
   /** Whether this node reaches enough volumes for a write. */
   readonly canWrite: () => boolean;
   readonly blockThreads: BlockThreads;
@@ -205,7 +204,7 @@ function optionsOf(host: SitesHost, arbiter: Arbiter | undefined): SitesOptions 
     differences: new DifferenceSender(options.differences ?? 'auto', systemClock),
     memoryBytes: options.memoryBytes,
     verifyPeriodMs: options.siteVerifyPeriodMs,
-    findDoubtful: (blocks, each) => findDoubtful(storage, blocks, each),
+    findDoubtful: (blocks, each) => host.losses.findDoubtful(blocks, each),
     cluster,
     node: cluster?.name,
     nodes: () => cluster?.nodes ?? [],

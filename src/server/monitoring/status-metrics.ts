@@ -28,8 +28,7 @@ import { defineUndo } from '../../features/sites/admin/metrics/undo-metrics.ts';
 import { defineTargets } from '../../features/targets/metrics.ts';
 import type { Report, StatusGauge } from '../../store/admin/feature.ts';
 import type { ServiceDependencies } from '../../store/admin/service-dependencies.ts';
-import { knownIssues, ownPartOf, ownReports } from '../../store/admin/status/own-status.ts';
-import { reportsSite } from '../../store/cluster/assign-work.ts';
+import { knownIssues, ownPartOf, ownReports, reportsOnlyItself } from '../../store/admin/status/own-status.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { capacityOf } from '../../store/volume/volume.ts';
 import { memoryMetrics } from './data-path-metrics.ts';
@@ -102,8 +101,7 @@ function statusReader(clock: Clock) {
     service: Pick<AdminService, 'status' | 'listBuckets'>,
     deps: ServiceDependencies,
   ): Promise<Reading & { readonly isComplete: boolean }> => {
-    const { cluster } = deps;
-    if (cluster !== undefined && !reportsSite(cluster.nodes, cluster.name)) return readOwn(deps, statusTimeoutMs);
+    if (reportsOnlyItself(deps)) return readOwn(deps, statusTimeoutMs);
     const [{ value: site, isInTime }, buckets] = await Promise.all([
       readSite((call) => service.status({}, call), statusTimeoutMs),
       readBuckets((call) => service.listBuckets({ withoutCounting: true, limit: maxBuckets }, call), statusTimeoutMs),

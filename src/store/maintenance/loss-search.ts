@@ -23,7 +23,7 @@ import type { FindGarbage } from '../object/collect/known-references.ts';
 import { summarizeHoldings } from '../replica/holdings.ts';
 import { seemsIntact, volumesAway } from '../replica/readability.ts';
 import type { Storage } from '../startup/storage.ts';
-import { type ContentCheck, checkContents } from './check-contents.ts';
+import { type ContentCheck, checkContents, findDoubtful } from './check-contents.ts';
 import { findRisk, isAtRisk, isOnlyGarbage, mayBeAtRisk, type Risk, type RiskOptions } from './data-at-risk.ts';
 
 /** A lost object, and those of its blocks that have no intact copy. */
@@ -152,6 +152,14 @@ export class LossSearch {
     this.#storage = storage;
     this.#jobs = jobs;
     this.#findGarbage = findGarbage;
+  }
+
+  /** Returns those of the blocks that may be lost or damaged, without a search of the whole store. */
+  findDoubtful<Block extends Pick<BlockAddress, 'name' | 'classId'>>(
+    blocks: readonly Block[],
+    options: CallOptions,
+  ): Promise<Block[]> {
+    return findDoubtful(this.#storage, blocks, options);
   }
 
   /** Returns the lost data, or undefined if the search has not finished yet. */

@@ -11,8 +11,10 @@ import { pathsOf } from '../../contracts/options/initial-volumes.ts';
 import { isUrl } from '../../contracts/storage/volume-location.ts';
 import type { ServerAccount } from '../access/credentials.ts';
 import { createAdminService } from '../admin/admin-service.ts';
+import { startMoreCopies } from '../admin/buckets/more-copies.ts';
 import type { Feature, Host } from '../admin/feature.ts';
 import type { ServiceDependencies } from '../admin/service-dependencies.ts';
+import { reportPublicAcls } from '../admin/status/public-acls.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { disksByNode } from '../cluster/lost-nodes.ts';
 import { startLifecycle } from '../maintenance/lifecycle.ts';
@@ -156,6 +158,11 @@ export class RunningStore {
   /** Starts the search for a second site. Both reports are empty unless the site runs its own etcd. */
   watchSite(host: Host<StoreOptions>): Readonly<Record<'siteKey' | 'rivals', Feature>> {
     return { siteKey: reportSiteKey(host), rivals: reportRivals(host) };
+  }
+
+  /** Starts raising the copies of buckets when the disks allow more, and reports the buckets that honor public ACLs. */
+  watchBuckets(host: Host<StoreOptions>): readonly [Feature, Feature] {
+    return [startMoreCopies(host), reportPublicAcls(host)];
   }
 
   /** Starts managing the voters of the site's own etcd, and returns what the admin service needs from the store. */

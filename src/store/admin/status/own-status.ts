@@ -4,6 +4,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import type { OwnStatus, StoreStatus } from '../../../contracts/admin/contract.ts';
 import type { BareIssue } from '../../../contracts/admin/issues.ts';
 import { issue } from '../../../contracts/admin/issues.ts';
+import { reportsSite } from '../../cluster/assign-work.ts';
 import type { Report } from '../feature.ts';
 import { encryptionProblems, encryptionStatus } from '../keys/encryption.ts';
 import { unknownKeyProblems } from '../keys/replace-root-key.ts';
@@ -12,6 +13,11 @@ import { volumeStatuses } from '../volumes/volume-status.ts';
 import { tierWarnings } from './cache-warnings.ts';
 import { dateWarning } from './clocks.ts';
 import { diskErrorsOf } from './early-warnings.ts';
+
+/** Whether other nodes report the whole site, so that a scrape of this one needs only `ownReports`. */
+export function reportsOnlyItself({ cluster }: ServiceDependencies): boolean {
+  return cluster !== undefined && !reportsSite(cluster.nodes, cluster.name);
+}
 
 /** Returns a function for each part. Call them independently, because those that read the catalog can hang or fail. */
 export function ownReports(deps: ServiceDependencies): ((options: CallOptions) => Promise<Report>)[] {
