@@ -1,4 +1,4 @@
-/** Limits for everything that clients send. */
+/** The limits of S3 requests, except those for names and keys, which are in contracts/s3/names.ts. */
 import { MiB } from '../../base/units.ts';
 
 export type S3Limits = {

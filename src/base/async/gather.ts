@@ -1,6 +1,6 @@
 /**
- * Batching. A busy server needs less CPU time if it handles requests and writes in batches (see
- * docs/design/writes.md).
+ * Decides when a batch of requests or writes starts. A busy server needs less CPU time if it handles requests and
+ * writes in batches (see docs/design/writes.md).
  */
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { afterIteration, type Clock } from '../clock.ts';

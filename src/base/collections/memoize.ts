@@ -1,3 +1,5 @@
+/** Caches a result for each object, or runs work only once. */
+
 /** Its constructor returns the given object, so a subclass adds its private fields to that object. */
 class Extending {
   constructor(object: object) {

@@ -1,7 +1,7 @@
 /**
- * Locations at an S3 endpoint, written as URLs: `s3://BUCKET/PREFIX?endpoint=URL&credentials=FILE`. The optional
- * parameters are `region` and `ca` (a PEM file), and for volumes `capacity` and `copies`. Such a URL is stored and
- * logged, so it must not contain secrets.
+ * Parses and opens locations at an S3 endpoint. They are URLs: `s3://BUCKET/PREFIX?endpoint=URL&credentials=FILE`. The
+ * optional parameters are `region` and `ca` (a PEM file), and for volumes `capacity` and `copies`. Such a URL is stored
+ * and logged, so it must not contain secrets.
  */
 import { unescape as decodePercents } from 'node:querystring';
 import { systemClock } from '../../base/clock.ts';

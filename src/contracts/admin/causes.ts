@@ -1,4 +1,6 @@
 /**
+ * Merges the issues that have one cause.
+ *
  * One failure, such as that of a rack, has an issue for each node, volume and member that it affects. Scripts get all
  * of these in `issues`. People get one for each cause: in `problems` and `warnings`, on a terminal and in the console.
  *

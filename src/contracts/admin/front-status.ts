@@ -1,4 +1,4 @@
-/** The HTTP server of the S3 API of a store or an edge. */
+/** The part of `status` about the HTTP server of the S3 API of a store or an edge. */
 export type FrontStatus = {
   /** Whether downloads without TLS use more CPU time, because `sendfile` needs Linux and the package `koffi`. */
   readonly lacksSendfile: boolean;

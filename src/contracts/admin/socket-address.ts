@@ -1,4 +1,6 @@
 /**
+ * Makes the path of a Unix socket short enough.
+ *
  * The path of a Unix socket is limited to about a hundred bytes. A longer path is replaced by a relative path or, on
  * Linux, by a path through an open file descriptor of its directory.
  */

@@ -1,4 +1,7 @@
-/** DeepSpeed reads no commits. It resumes from the folder whose name is in a small file of the run. */
+/**
+ * Recognizes DeepSpeed's file `latest`. DeepSpeed reads no commits. It resumes from the folder whose name is in a small
+ * file of the run.
+ */
 
 export const latestName = 'latest';
 

@@ -1,4 +1,6 @@
 /**
+ * Refuses paths and secrets that a shell has not expanded.
+ *
  * People write shorthands that a shell or another program would expand. We expand none, so we refuse them where they
  * would silently become the name of a new directory or a new secret.
  */

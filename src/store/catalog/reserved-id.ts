@@ -1,4 +1,6 @@
 /**
+ * Reserves a version id before its commit.
+ *
  * The response to a slow write begins before its commit, and must contain the version id. Such a write reserves its id
  * in advance. An id also orders the versions of a key, so it becomes unusable when another write of the key commits a
  * later one.

@@ -1,4 +1,6 @@
 /**
+ * Chooses where the blocks of a safetensors file end.
+ *
  * Blocks of a fixed size share nothing once the data has shifted, for example because a header grew. A safetensors file
  * is therefore divided into *sections*, and each section is cut into blocks from its own start:
  *

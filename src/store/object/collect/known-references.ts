@@ -1,4 +1,6 @@
 /**
+ * Tells repair whether an unreadable block is garbage.
+ *
  * Repair meets blocks that it cannot read although nothing is lost: the remains of an aborted PUT, and garbage that
  * was only partly deleted. Only the catalog can tell them from lost data, and a scan of a large one takes hours. So
  * the marks of the last pass of garbage collection are kept, and answer that question:

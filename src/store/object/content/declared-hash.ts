@@ -1,4 +1,6 @@
 /**
+ * Verifies an object's declared hash.
+ *
  * The hub takes the metadata `hub-hash` as proof of an object's content. So the store commits no object with that field
  * before it has compared the field with the bytes. See docs/design/models.md.
  */

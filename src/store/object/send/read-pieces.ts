@@ -1,4 +1,6 @@
 /**
+ * Reads, verifies and decrypts the pieces of a download.
+ *
  * This half of a download works on the bytes. It runs in the thread that consumes them, and needs nothing from
  * the store but its pieces. Each slice is read, verified, decrypted and passed on while it is in the CPU's cache.
  */
