@@ -65,7 +65,7 @@ export async function openEdgeStorage(
     clock: steadyClock(systemClock),
     stamps: new Stamps(systemClock),
     random: systemRandom,
-    cache: new MemoryCache({ capacityBytes: tierBytes, metrics: metrics }),
+    cache: new MemoryCache({ capacityBytes: tierBytes, metrics }),
     memoryBytes: bodyBytes,
     blockMemory: new BlockMemory({ budgetBytes: bodyBytes }),
     countLent: lentCounter(metrics),

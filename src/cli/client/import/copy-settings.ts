@@ -173,7 +173,7 @@ export function deniedResults(settings: readonly string[]): readonly SettingResu
   ];
 }
 
-/** With an `whyNot`, the setting can only be removed. */
+/** With a `whyNot`, the setting can only be removed. */
 async function copySetting(copy: SettingsCopy, name: CopiedName, whyNot?: string): Promise<SettingResult | undefined> {
   const { to, overwrite, dryRun } = copy;
   const setting = copied[name];
