@@ -36,7 +36,7 @@ test.each(['3.4.30', '3.5.26', '3.6.8'])('etcd %s is refused', async (version) =
 test.each(['3.4.23', '3.5.26'])('the data of etcd %s is refused with the upgrade step', async (used) => {
   const { install, chosen } = await emptyMachine();
   await install('packaged', '3.6.9');
-  await expect(chosen(used)).rejects.toThrow('Upgrade the site to etcd 3.6.9 or later with Copyset 7c9bcd333 first');
+  await expect(chosen(used)).rejects.toThrow('Upgrade the site to etcd 3.6.9 or later with Copyset c0a139858 first');
 });
 
 test("the etcd in PATH is used only while the package's cannot open the node's data", async () => {

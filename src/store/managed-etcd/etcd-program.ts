@@ -33,7 +33,7 @@ export async function findEtcd(used?: string, packaged = packagedEtcd): Promise<
     throw new CopysetError(
       'precondition_failed',
       `This node last ran etcd ${used}, which is too old. Upgrade the site to ${supportedEtcd} with Copyset ` +
-        '7c9bcd333 first; see the section "etcd" of docs/operating/upgrade.md',
+        'c0a139858 first; see the section "etcd" of docs/operating/upgrade.md',
     );
   if (!existsSync(packaged)) return await inspect('etcd');
   const own = await inspect(packaged);
