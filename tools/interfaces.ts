@@ -32,7 +32,8 @@ export function parseInterface(readme: string, module: string): Interface {
   const [forAll = '', forFolder = ''] = lists.split(introductionOf('folder', module));
   const entries = (list: string, audience: Audience) =>
     [...list.matchAll(/^- \[([^\]\n]+)\]/gm)].map(([, file = '']) => [file, audience] as const);
-  return new Map([...entries(forAll, 'all'), ...entries(forFolder, 'folder')]);
+  // A file that is in both lists has just been made public, so that entry wins.
+  return new Map([...entries(forFolder, 'folder'), ...entries(forAll, 'all')]);
 }
 
 export function readInterface(module: string): Interface {

@@ -10,16 +10,15 @@ import { targets } from './targets.ts';
 /** The coverage of these folders guides the fuzzer. Instrumenting the store below them would only slow it down. */
 const instrumented = [
   'api/s3/',
-  'contracts/s3/sigv4/',
+  'contracts/s3/',
+  'contracts/policy/',
   'store/access/',
   'features/hub/',
   'features/sites/blocks/differences/',
   'features/sites/link/',
   'contracts/hub/',
   'contracts/checkpoints/safetensors/',
-  'base/xml',
-  'base/json',
-  'base/encoded',
+  'base/text/',
 ];
 
 /** Returns whether the target ran for the whole time without a finding. */

@@ -41,7 +41,8 @@ function summaryOf(path: string): string {
   const text = readFileSync(root + path, 'utf8');
   if (!text.startsWith('/**'))
     throw new Error(`${path} is public, so begin it with a comment that says what it offers.`);
-  const comment = text.slice('/**'.length, text.indexOf('*/')).replaceAll('\n *', ' ');
+  const [paragraph = ''] = text.slice('/**'.length, text.indexOf('*/')).split(/\n \*(?:\n| - )/);
+  const comment = paragraph.replaceAll('\n *', ' ');
   const [sentence] = new Intl.Segmenter('en', { granularity: 'sentence' }).segment(comment.replaceAll(/\s+/g, ' '));
   return `: ${sentence?.segment.trim()}`;
 }

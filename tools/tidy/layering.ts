@@ -10,10 +10,22 @@ function checkImports(source: Source): Violation[] {
   if (from === undefined) return [];
   if (moduleOf(from) === undefined) return [violation(source, 1, 'the file is in no module of tools/layers.ts')];
   if (siteLayerOf(from) === -1) return [violation(source, 1, 'the file is in no layer of tools/layers.ts')];
-  return source.imports.flatMap(({ file, line, typeOnly }) => {
+  const forbidden = source.imports.flatMap(({ file, line, typeOnly }) => {
     const problem = file === undefined ? undefined : problemOf(from, file, typeOnly);
     return problem === undefined ? [] : [violation(source, line, problem)];
   });
+  return [...forbidden, ...hiddenImports(source)];
+}
+
+/** The rules follow only relative paths in import statements and calls, so other ways to our files are refused. */
+function hiddenImports(source: Source): Violation[] {
+  const found = source.imports
+    .filter(({ specifier }) => /^copyset(?:[/-]|$)/.test(specifier))
+    .map(({ line }) => violation(source, line, 'import our own files by their relative paths'));
+  source.visit({
+    TSImportType: ({ start }) => found.push(violation(source, source.lineOf(start), 'use `import type` instead')),
+  });
+  return found;
 }
 
 function problemOf(from: string, file: string, typeOnly: boolean): string | undefined {

@@ -67,3 +67,8 @@ test('an interface may not offer more than the product uses', () => {
     'src/store/kv/README.md: no other module imports etcd/members.ts; remove it from the interface',
   ]);
 });
+
+test('a file in both lists is for all modules', () => {
+  const both = readme.replace('- [kv.ts]', '- [etcd/members.ts](etcd/members.ts)\n- [kv.ts]');
+  expect(parseInterface(both, 'store/kv').get('etcd/members.ts')).toBe('all');
+});

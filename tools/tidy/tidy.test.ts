@@ -89,6 +89,14 @@ describe('layers', () => {
     expect(messages('src/store/kv/x.ts', "export { a } from '../catalog/x.ts';")).toHaveLength(1);
   });
 
+  test.each([
+    "import { a } from 'copyset';",
+    "import { a } from 'copyset-planner/x.ts';",
+    "export type A = import('../catalog/x.ts').A;",
+  ])('an import that the rules cannot follow is refused: %s', (text) => {
+    expect(messages('src/store/kv/x.ts', text)).toHaveLength(1);
+  });
+
   test('any module may import the types of a driver', () => {
     expect(messages('src/store/catalog/x.ts', "import type { A } from '../kv/sqlite/x.ts';")).toEqual([]);
   });
