@@ -63,8 +63,8 @@ test('an interface may not offer more than the product uses', () => {
     'src/store/catalog/a.test.ts': "import { a } from '../kv/etcd/members.ts';",
   };
   expect(check(files)).toEqual([
-    'src/store/kv/README.md: only store/ imports kv.ts; move it to the list for that folder',
     'src/store/kv/README.md: no other module imports etcd/members.ts; remove it from the interface',
+    'src/store/kv/README.md: only store/ imports kv.ts; move it to the list for that folder',
   ]);
 });
 
