@@ -22,7 +22,7 @@ const projectRoot = fileURLToPath(new URL('../..', import.meta.url));
 
 /** Makes the copy in an empty directory and returns its root for `launchDev`. */
 export async function plantProgram(directory: string, plant: Plant): Promise<string> {
-  await copyProgram(directory, ['bin', 'src', 'package.json']);
+  await copyProgram(directory, ['bin', 'src', 'planner', 'package.json']);
   await plantIn(directory, plant);
   return `${directory}/`;
 }

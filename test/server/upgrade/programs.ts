@@ -31,7 +31,8 @@ export async function unpackPrevious(folder: string): Promise<string> {
 /** Returns the directory of a copy of this program that supports one more format level, so that one can be enabled. */
 export async function buildNext(folder: string): Promise<string> {
   const next = await makeProgramDirectory(folder, 'next');
-  for (const name of ['bin', 'src', 'package.json']) await cp(join(root, name), join(next, name), { recursive: true });
+  for (const name of ['bin', 'src', 'planner', 'package.json'])
+    await cp(join(root, name), join(next, name), { recursive: true });
   for (const name of ['console', 'planner']) await symlink(join(root, name), join(next, name));
   const setConstant = (file: string, name: string, value: string | number) =>
     edit(join(next, file), (text) => text.replace(new RegExp(`(?<=const ${name} = ).*;`), `${JSON.stringify(value)};`));
