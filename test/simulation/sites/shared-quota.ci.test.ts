@@ -180,3 +180,13 @@ test('the standby of an upgraded pair gets a quota whose record its link has pas
     expect(await quotas(sites)).toEqual([4, 4]);
     expect(await usedIn(sites, 'b')).toBe(1);
   }));
+
+test('a home that is cut off does not reveal a quota that the failover will undo', () =>
+  tellRoles(automatic, async (sites) => {
+    await limit(sites, 'a', 3);
+    await write(sites, 'a', 'first');
+    sites.cutOff('a');
+    await requestQuota(running(sites, 'a').context.kv, bucket, unit, { clock: sites.clock });
+    expect(await quotas(sites)).toEqual([1, 3]);
+    await expect(write(sites, 'a', 'second')).rejects.toMatchObject({ code: 'site.unreachable' });
+  }));

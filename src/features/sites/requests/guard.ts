@@ -15,6 +15,7 @@
  *   it has found.
  * - With `readsLatest`, a replica catches up before a read, and a home has the standby confirm after it.
  */
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -24,6 +25,7 @@ import { commitsFolder } from '../../../contracts/checkpoints/commit-keys.ts';
 import type { CheckpointInfo, CheckpointPage, LatestCheckpoint } from '../../../contracts/checkpoints/contract.ts';
 import type { BucketChangeOptions } from '../../../contracts/s3/notifications.ts';
 import type { KeyStore } from '../../../store/access/credentials.ts';
+import { isQuotaError } from '../../../store/catalog/quotas.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import {
   isReplica,
@@ -441,7 +443,7 @@ async function settled<T>(deps: GuardDependencies, request: Request, work: () =>
 /** Returns a handler that holds back the errors which reveal the state of the bucket. */
 function confirmRefusal(deps: GuardDependencies, request: Request, options: CallOptions) {
   return async (error: unknown): Promise<never> => {
-    if (isCopysetError(error, 'not_found', 'precondition_failed', 'object.locked'))
+    if (isCopysetError(error, 'not_found', 'precondition_failed', 'object.locked') || isQuotaError(error))
       await confirm(deps, request, options);
     throw error;
   };
