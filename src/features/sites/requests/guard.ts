@@ -436,7 +436,12 @@ type Request = { readonly name: string; readonly before: ReplicatedBucket | unde
 /** Runs the work, and holds back its result until that can be trusted. */
 async function settled<T>(deps: GuardDependencies, request: Request, work: () => Promise<T>, options: CallOptions) {
   const result = await work().catch(confirmRefusal(deps, request, options));
-  await confirm(deps, request, options);
+  await confirm(deps, request, options).catch((cause: unknown) => {
+    if (!isCopysetError(cause, 'not_found')) throw cause;
+    // The work has taken effect, and `not_found` would tell the client that it has not.
+    const problem = `Bucket ${request.name} was deleted before its standby confirmed this request`;
+    throw new CopysetError('site.unreachable', `${problem}; try again`, { cause });
+  });
   return result;
 }
 

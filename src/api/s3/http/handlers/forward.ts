@@ -35,7 +35,12 @@ export async function followFailover(request: RunningRequest, routed: RequestToF
   const { target, destination } = routed;
   if (!destination.isHome || target.level === 'service') return routed;
   request.admission.stopCountingAsLoad();
-  if ((await context.s3Api.awaitHome(target.bucket, { signal })) === destination.site) return routed;
+  try {
+    if ((await context.s3Api.awaitHome(target.bucket, { signal })) === destination.site) return routed;
+  } catch (error) {
+    // The bucket has been deleted meanwhile, which is no error for a request that creates it.
+    if (!isCopysetError(error, 'not_found')) throw error;
+  }
   return await context.s3Api.authorizer.authorize(head, { signal, client, form });
 }
 
