@@ -39,7 +39,7 @@ test('a node inherits the settings of its site, needs its files, and is reported
   const joinSite = () => b.json('node', 'join', invitation, ...b.flags, '--config', config);
   expect(await joinSite()).toMatchObject({
     endpoint: expect.stringMatching(/^https:/),
-    inherited: ['undo-window', 'host-domains', 'tls', 'webhooks', 'webhook-secrets', 'hub-upstream'],
+    inherited: ['host-domains', 'tls', 'undo-window', 'webhooks', 'webhook-secrets', 'hub-upstream'],
     warnings: ['The option region is eu-2 on this machine, but eu-1 in the site.'],
   });
   expect(await readFile(join(b.directory, 'node.yaml'), 'utf8')).toContain('hunter2');
