@@ -63,8 +63,12 @@ export type CatalogWork = {
 };
 
 /** Reads the metrics of these machines. The result returns the sum of all series with a name. */
-export async function scrape(machines: readonly Machine[], port: number): Promise<(name: string) => number> {
-  const ask = ({ address }: Machine) => fetch(`http://${address}:${port}/metrics`).then((response) => response.text());
+export async function scrape(
+  machines: readonly Pick<Machine, 'address'>[],
+  port: number,
+): Promise<(name: string) => number> {
+  const ask = ({ address }: Pick<Machine, 'address'>) =>
+    fetch(`http://${address}:${port}/metrics`).then((response) => response.text());
   const text = (await Promise.all(machines.map(ask))).join('\n');
   return (name) => {
     const lines = text.matchAll(new RegExp(`^${name}(?:\\{.*\\})? (\\S+)$`, 'gm'));

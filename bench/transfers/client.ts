@@ -6,7 +6,7 @@ import { KiB } from '../../src/base/units.ts';
 import { bucket, type HttpEndpoint } from '../load/endpoint.ts';
 import { HttpConnection } from '../load/http-connection.ts';
 import { type HeadToSign, signedHead } from '../load/signed-head.ts';
-import { type Crc, checksumOf, contentOf, partBytes, takeBytes } from './parts.ts';
+import { type Crc, checksumOf, contentOf, takeBytes } from './parts.ts';
 
 export const connections = 8;
 
@@ -14,9 +14,14 @@ export const connections = 8;
 const httpChunkBytes = 128 * KiB;
 
 /** A folder with one object for each connection. `parts` is the number of parts in each object. */
-export type Checkpoint = { readonly name: string; readonly parts: number };
+export type Checkpoint = { readonly name: string; readonly parts: number; readonly partBytes: number };
 
-type Transfer = { readonly endpoint: HttpEndpoint; readonly ask: HttpConnection['ask']; readonly path: string };
+type Transfer = {
+  readonly endpoint: HttpEndpoint;
+  readonly ask: HttpConnection['ask'];
+  readonly path: string;
+  readonly partBytes: number;
+};
 
 /** Resolves with the number of bytes when all uploads are completed. Rejects if any request fails. */
 export function save(endpoints: readonly HttpEndpoint[], checkpoint: Checkpoint, crc: Crc = 'crc32'): Promise<number> {
@@ -39,7 +44,7 @@ export function load(endpoints: readonly HttpEndpoint[], checkpoint: Checkpoint)
 
 async function forEachObject(
   endpoints: readonly HttpEndpoint[],
-  { name, parts }: Checkpoint,
+  { name, parts, partBytes }: Checkpoint,
   work: (transfer: Transfer) => Promise<void>,
 ): Promise<number> {
   const transfers = Array.from({ length: connections }, async (_, at) => {
@@ -55,7 +60,8 @@ async function forEachObject(
       }
       return answer;
     };
-    await work({ endpoint, ask, path: `/${bucket}/${name}/shard-${at}` }).finally(() => connection.close());
+    const path = `/${bucket}/${name}/shard-${at}`;
+    await work({ endpoint, ask, path, partBytes }).finally(() => connection.close());
   });
   await Promise.all(transfers);
   return connections * parts * partBytes;
@@ -80,8 +86,8 @@ async function post(
 }
 
 /** Returns the part's element for the request that completes the upload. */
-async function putPart({ endpoint, ask, path }: Transfer, upload: string, number: number, crc: Crc) {
-  const part = `${path} ${number}`;
+async function putPart({ endpoint, ask, path, partBytes }: Transfer, upload: string, number: number, crc: Crc) {
+  const part = { name: `${path} ${number}`, bytes: partBytes };
   const [algorithm, trailer] = [crc.toUpperCase(), `x-amz-checksum-${crc}`];
   const checksum = await checksumOf(part, crc);
   const request = signedHead(endpoint, {
@@ -118,13 +124,13 @@ function asChunk(buffers: readonly Buffer[]): Buffer[] {
   return [Buffer.from(`${bytes.toString(16)}\r\n`), ...buffers, Buffer.from('\r\n')];
 }
 
-async function getRange({ endpoint, ask, path }: Transfer, number: number): Promise<void> {
+async function getRange({ endpoint, ask, path, partBytes }: Transfer, number: number): Promise<void> {
   const range = `bytes=${(number - 1) * partBytes}-${number * partBytes - 1}`;
   const headers = [
     ['range', range],
     ['x-amz-checksum-mode', 'ENABLED'],
   ] as const;
-  const expected = contentOf(`${path} ${number}`).flat();
+  const expected = contentOf({ name: `${path} ${number}`, bytes: partBytes }).flat();
   let isEqual = true;
   const onBody = (bytes: Buffer) => {
     let at = 0;

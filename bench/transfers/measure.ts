@@ -12,6 +12,7 @@ export type Sample = Done & {
   readonly seconds: number;
   readonly cpuSeconds: number;
   readonly mainSeconds: number | undefined;
+  readonly catalogCalls: number | undefined;
   readonly peakRssMiB: number;
 };
 
@@ -22,31 +23,52 @@ const idleMachineCores = 0.4;
 const pollMs = 200;
 const restingMs = 1000;
 
-/**
- * The CPU time includes what the store does after its last answer, such as writing a third copy. Waiting for that can
- * take much longer than the requests, so the CPU time that an idle store uses in such a wait is subtracted.
- */
-export async function measure(store: Store, cell: Cell): Promise<Sample> {
+/** Measures all that the store does during the work. */
+export async function measureWhole(store: Store, cell: Cell): Promise<Sample> {
   for (const pid of store.pids) await resetPeak(pid);
-  const resting = await usageOfStore(store);
-  await wait(restingMs);
+  // Counting the calls costs etcd some CPU time, so it happens outside the measurement.
+  const callsBefore = (await store.catalogCalls?.()) ?? 0;
   const before = await usageOfStore(store);
   const startedMs = performance.now();
   const done = await cell.run();
-  const seconds = done.seconds ?? (performance.now() - startedMs) / 1000;
-  const answeredMs = performance.now();
-  const restingCores = ((before.cpuSeconds - resting.cpuSeconds) * 1000) / restingMs;
-  await fallsBelow(restingCores + finishedCores, async () => (await usageOfStore(store)).cpuSeconds, 10_000);
+  const seconds = (performance.now() - startedMs) / 1000;
   const after = await usageOfStore(store);
-  const waitedShare = (performance.now() - answeredMs) / restingMs;
-  const used = (kind: 'cpuSeconds' | 'mainSeconds') =>
-    after[kind] - before[kind] - (before[kind] - resting[kind]) * waitedShare;
   return {
     ...done,
     seconds,
-    cpuSeconds: used('cpuSeconds'),
-    mainSeconds: store.mainThreads.length === 0 ? undefined : used('mainSeconds'),
+    cpuSeconds: after.cpuSeconds - before.cpuSeconds,
+    mainSeconds: store.mainThreads.length === 0 ? undefined : after.mainSeconds - before.mainSeconds,
+    catalogCalls: store.catalogCalls && (await store.catalogCalls()) - callsBefore,
     peakRssMiB: after.peakRssMiB,
+  };
+}
+
+/**
+ * The CPU time includes what the store does after its last answer, such as writing a third copy. Waiting for that can
+ * take much longer than the requests, so the CPU time that an idle store uses in such a wait is subtracted. The calls
+ * of the catalog are those that an idle store would not have made.
+ */
+export async function measure(store: Store, cell: Cell): Promise<Sample> {
+  const rest = await measureWhole(store, { run: () => wait(restingMs, { amount: 0 }) });
+  let answerSeconds = 0;
+  let workSeconds = 0;
+  const run = async () => {
+    const startedMs = performance.now();
+    const done = await cell.run();
+    answerSeconds = (performance.now() - startedMs) / 1000;
+    workSeconds = done.seconds ?? answerSeconds;
+    const cores = rest.cpuSeconds / rest.seconds + finishedCores;
+    await fallsBelow(cores, async () => (await usageOfStore(store)).cpuSeconds, 10_000);
+    return done;
+  };
+  const whole = await measureWhole(store, { run });
+  const waitedShare = (whole.seconds - answerSeconds) / rest.seconds;
+  return {
+    ...whole,
+    seconds: workSeconds,
+    cpuSeconds: whole.cpuSeconds - rest.cpuSeconds * waitedShare,
+    mainSeconds: whole.mainSeconds && whole.mainSeconds - (rest.mainSeconds ?? 0) * waitedShare,
+    catalogCalls: whole.catalogCalls && whole.catalogCalls - ((rest.catalogCalls ?? 0) * whole.seconds) / rest.seconds,
   };
 }
 

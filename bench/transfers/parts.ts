@@ -6,13 +6,14 @@ import { createHash, randomBytes } from 'node:crypto';
 import { MiB } from '../../src/base/units.ts';
 import { combineChecksums, type PartChecksum, startChecksum } from '../../src/contracts/s3/checksum.ts';
 
-export const partBytes = 8 * MiB;
-
 export type Crc = 'crc32' | 'crc64nvme';
+
+/** `bytes` is a multiple of 1 MiB. */
+export type Part = { readonly name: string; readonly bytes: number };
 
 const labelBytes = 16;
 const noises = await Promise.all(
-  Array.from({ length: partBytes / MiB }, async () => {
+  Array.from({ length: 8 }, async () => {
     const bytes = randomBytes(MiB - labelBytes);
     return { bytes, crc32: await crcOf('crc32', bytes), crc64nvme: await crcOf('crc64nvme', bytes) };
   }),
@@ -24,19 +25,22 @@ async function crcOf(kind: Crc, bytes: Uint8Array): Promise<PartChecksum> {
   return { digest: hasher.digest(), bytes: bytes.byteLength };
 }
 
-function labelOf(part: string, mebibyte: number): Buffer {
-  return createHash('sha256').update(`${part} ${mebibyte}`).digest().subarray(0, labelBytes);
+function mebibytesOf({ name, bytes }: Part) {
+  return Array.from({ length: bytes / MiB }, (_, at) => ({
+    label: createHash('sha256').update(`${name} ${at}`).digest().subarray(0, labelBytes),
+    noise: noises[at % noises.length] as (typeof noises)[number],
+  }));
 }
 
-/** Returns the content of the part with this name, as two buffers for each MiB. */
-export function contentOf(part: string): Buffer[][] {
-  return noises.map(({ bytes }, at) => [labelOf(part, at), bytes]);
+/** Returns the content of the part, as two buffers for each MiB. */
+export function contentOf(part: Part): Buffer[][] {
+  return mebibytesOf(part).map(({ label, noise }) => [label, noise.bytes]);
 }
 
 /** Returns the checksum in Base64. */
-export async function checksumOf(part: string, kind: Crc): Promise<string> {
+export async function checksumOf(part: Part, kind: Crc): Promise<string> {
   const pieces: PartChecksum[] = [];
-  for (const [at, noise] of noises.entries()) pieces.push(await crcOf(kind, labelOf(part, at)), noise[kind]);
+  for (const { label, noise } of mebibytesOf(part)) pieces.push(await crcOf(kind, label), noise[kind]);
   return Buffer.from(combineChecksums(kind, pieces)).toString('base64');
 }
 

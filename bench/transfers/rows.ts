@@ -1,26 +1,39 @@
 /** The rows of the table: how each sets up a store, and what it sends. */
 import { randomUUID } from 'node:crypto';
+import { setTimeout as wait } from 'node:timers/promises';
 import { KiB, MiB } from '../../src/base/units.ts';
 import type { HttpEndpoint } from '../load/endpoint.ts';
 import type { LoadOptions } from '../run/preload.ts';
 import { named, untilCompiled } from '../run/workload.ts';
+import { type AwsCli, loadFiles, saveFiles, writeFiles } from './aws-cli.ts';
 import { type Checkpoint, connections, load, save } from './client.ts';
-import { type Crc, partBytes } from './parts.ts';
+import type { Crc } from './parts.ts';
 import { send, upload } from './small-requests.ts';
 import type { Setup, Store } from './stores.ts';
 
 /** What a store has completed in one cell. Without `seconds`, the whole time of the cell counts. */
-export type Done = { readonly amount: number; readonly seconds?: number; readonly p99Ms?: number };
+export type Done = {
+  readonly amount: number;
+  readonly parts?: number;
+  readonly seconds?: number;
+  readonly p99Ms?: number;
+};
 
 /** Only `run` is measured. */
 export type Cell = { readonly before?: () => Promise<unknown>; readonly run: () => Promise<Done> };
 
 /** A cell of large requests transfers `cellBytes`, and one of small requests lasts `cellMs`. */
-type Options = LoadOptions & { readonly cellBytes: number; readonly cellMs: number };
+type Options = LoadOptions & {
+  readonly cellBytes: number;
+  readonly cellMs: number;
+  readonly partBytes: number;
+  /** Without it, checkpoints are transferred with recorded requests. */
+  readonly awsCli: AwsCli | undefined;
+};
 
 type Work = {
   /** What `amount` counts. For `latency` it is requests too, but other work uses most of the CPU time. */
-  readonly kind: 'bytes' | 'requests' | 'latency';
+  readonly kind: 'bytes' | 'requests' | 'latency' | 'seconds';
   prepare(store: Store, options: Options): Promise<Cell>;
 };
 
@@ -33,47 +46,62 @@ export type Row = Setup & {
   readonly withoutMinio?: boolean;
 };
 
-function newCheckpoint(bytes: number): Checkpoint {
-  return { name: randomUUID(), parts: Math.ceil(bytes / connections / partBytes) };
+function newCheckpoint(bytes: number, partBytes: number): Checkpoint {
+  return { name: randomUUID(), parts: Math.ceil(bytes / connections / partBytes), partBytes };
+}
+
+/** `renew` makes up a new checkpoint, which the other two then transfer. */
+function clientOf({ endpoints, member }: Store, { cellBytes, partBytes, awsCli }: Options, crc?: Crc) {
+  const sources = member ? [member] : endpoints;
+  let checkpoint: Checkpoint;
+  const done = (amount: number): Done => ({ amount, parts: amount / partBytes });
+  return {
+    renew: async () => {
+      checkpoint = newCheckpoint(cellBytes, partBytes);
+      if (awsCli) await writeFiles({ ...awsCli, endpoints, checkpoint });
+    },
+    save: () =>
+      (awsCli ? saveFiles({ ...awsCli, endpoints, checkpoint }) : save(endpoints, checkpoint, crc)).then(done),
+    load: () =>
+      (awsCli ? loadFiles({ ...awsCli, endpoints: sources, checkpoint }) : load(sources, checkpoint)).then(done),
+  };
 }
 
 function uploads(crc: Crc): Work {
   return {
     kind: 'bytes',
-    prepare: async ({ endpoints }, { cellBytes }) => ({
-      run: async () => ({ amount: await save(endpoints, newCheckpoint(cellBytes), crc) }),
-    }),
+    prepare: async (store, options) => {
+      const client = clientOf(store, options, crc);
+      return { before: client.renew, run: client.save };
+    },
   };
-}
-
-async function loadFrom({ endpoints, member }: Store, checkpoint: Checkpoint): Promise<Done> {
-  return { amount: await load(member ? [member] : endpoints, checkpoint) };
 }
 
 function downloads({ losesDisks = false } = {}): Work {
   return {
     kind: 'bytes',
-    prepare: async (store, { cellBytes }) => {
-      const checkpoint = newCheckpoint(cellBytes);
-      await save(store.endpoints, checkpoint);
+    prepare: async (store, options) => {
+      const client = clientOf(store, options);
+      await client.renew().then(client.save);
       if (losesDisks) await store.loseTwoDisks();
       // This read fills the caches, so that the warm-up runs the same code as the cells.
-      await loadFrom(store, checkpoint);
-      return { run: () => loadFrom(store, checkpoint) };
+      await client.load();
+      return { run: client.load };
     },
   };
 }
 
 const firstDownloads: Work = {
   kind: 'bytes',
-  prepare: async (store, { cellBytes }) => {
-    let checkpoint: Checkpoint;
-    const before = () => {
-      checkpoint = newCheckpoint(cellBytes);
-      return save(store.endpoints, checkpoint);
-    };
-    return { before, run: () => loadFrom(store, checkpoint) };
+  prepare: async (store, options) => {
+    const client = clientOf(store, options);
+    return { before: () => client.renew().then(client.save), run: client.load };
   },
+};
+
+const idling: Work = {
+  kind: 'seconds',
+  prepare: async (_, { cellMs }) => ({ run: () => wait(5 * cellMs, { amount: (5 * cellMs) / 1000 }) }),
 };
 
 /** These requests have a Content-Length and no checksum, so the server computes its default checksum. */
@@ -115,7 +143,7 @@ function besideUploads(work: Work): Work {
       const run = async () => {
         let isRunning = true;
         const keepSaving = async () => {
-          while (isRunning) await save(store.endpoints, newCheckpoint(128 * MiB));
+          while (isRunning) await save(store.endpoints, newCheckpoint(128 * MiB, options.partBytes));
         };
         const measured = cell.run().finally(() => {
           isRunning = false;
@@ -130,21 +158,23 @@ function besideUploads(work: Work): Work {
 const withMd5 = { work: uploads('crc32') };
 const noMd5 = { ...withMd5, withoutMd5: true };
 const encrypted = { layout: 'single', isEncrypted: true } as const;
+const codedSite = { layout: 'site', erasure: '3+3' } as const;
 const degraded = { layout: 'coded', work: downloads({ losesDisks: true }) } as const;
 
 export const rows: Readonly<Record<string, Row>> = {
-  up: { title: 'upload, one copy', layout: 'single', ...withMd5, goal: 1.4 },
-  'up-no-md5': { title: 'upload, one copy, no MD5', layout: 'single', ...noMd5, goal: 1.6 },
+  up: { title: 'upload, one copy', layout: 'single', ...withMd5, goal: 1.5 },
+  'up-no-md5': { title: 'upload, one copy, no MD5', layout: 'single', ...noMd5, goal: 2 },
   'up-cli': { title: 'upload, one copy, as the AWS CLI', layout: 'single', work: uploads('crc64nvme') },
-  'up-coded': { title: 'upload, 4+2', layout: 'coded', ...withMd5, goal: 1.1 },
-  'up-coded-no-md5': { title: 'upload, 4+2, no MD5', layout: 'coded', ...noMd5, goal: 1.4 },
-  'up-site': { title: 'upload, three nodes', layout: 'site', ...withMd5, goal: 0.85 },
-  'up-site-coded': { title: 'upload, three nodes, 3+3', layout: 'site', erasure: '3+3', ...withMd5 },
-  'up-site-no-md5': { title: 'upload, three nodes, no MD5', layout: 'site', ...noMd5, goal: 1.2 },
+  'up-coded': { title: 'upload, 4+2', layout: 'coded', ...withMd5, goal: 1.2 },
+  'up-coded-no-md5': { title: 'upload, 4+2, no MD5', layout: 'coded', ...noMd5, goal: 1.5 },
+  'up-site': { title: 'upload, three nodes', layout: 'site', ...withMd5, goal: 1.1 },
+  'up-site-no-md5': { title: 'upload, three nodes, no MD5', layout: 'site', ...noMd5, goal: 1.3 },
+  'up-site-coded': { title: 'upload, three nodes, 3+3', ...codedSite, ...withMd5, goal: 1 },
+  'up-site-coded-no-md5': { title: 'upload, three nodes, 3+3, no MD5', ...codedSite, ...noMd5, goal: 1.2 },
   'up-encrypted': { title: 'upload, encrypted', ...encrypted, ...withMd5 },
-  down: { title: 'download', layout: 'single', work: downloads(), goal: 1.1 },
+  down: { title: 'download', layout: 'single', work: downloads(), goal: 1.2 },
   'down-degraded': { title: 'download, 4+2 without two disks', ...degraded, goal: 0.9 },
-  'down-site': { title: 'download, three nodes', layout: 'site', work: downloads(), goal: 1.7 },
+  'down-site': { title: 'download, three nodes', layout: 'site', work: downloads(), goal: 1.8 },
   'down-encrypted': { title: 'download, encrypted', ...encrypted, work: downloads() },
   'down-fleet': { title: 'download, member of a fleet', layout: 'fleet', work: downloads() },
   'down-fleet-first': {
@@ -158,4 +188,6 @@ export const rows: Readonly<Record<string, Row>> = {
   get: { title: 'GET 4 KiB', layout: 'single', work: smallRequests('get') },
   'put-busy': { title: 'PUT 4 KiB beside uploads', layout: 'single', work: besideUploads(smallRequests('put')) },
   'get-busy': { title: 'GET 4 KiB beside uploads', layout: 'single', work: besideUploads(smallRequests('get')) },
+  idle: { title: 'one idle server', layout: 'single', work: idling },
+  'idle-site': { title: 'three idle nodes', layout: 'site', work: idling },
 };

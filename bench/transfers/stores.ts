@@ -10,6 +10,7 @@ import { until } from '../../test/support/until.ts';
 import { freePort, kill } from '../../tools/engines/child.ts';
 import { serviceKey } from '../../tools/engines/s3-services.ts';
 import { certificateFor } from '../cluster/certificate.ts';
+import { scrape } from '../cluster/meters.ts';
 import { bucket, type HttpEndpoint } from '../load/endpoint.ts';
 import { clientFor, makeBucket } from '../targets/bucket.ts';
 import { loopback, startServer } from '../targets/server-process.ts';
@@ -40,6 +41,8 @@ export type Store = {
   readonly pids: readonly number[];
   /** The processes of Copyset. The main thread of each has the same id. */
   readonly mainThreads: readonly number[];
+  /** Counts the calls that etcd has got since its start. Only Copyset's sites have it. */
+  readonly catalogCalls?: (() => Promise<number>) | undefined;
   loseTwoDisks(): Promise<void>;
 };
 
@@ -94,7 +97,7 @@ export async function startCopyset(setup: Setup, place: Place, version: Version)
   const mainThreads = [...nodes, ...members].map(({ pid }) => pid);
   const pids = etcd ? [...mainThreads, etcd.pid] : mainThreads;
   const loseTwoDisks = () => removeTwo(disks).then(() => untilVolumes('gone', 2));
-  return { endpoints, member: members[0]?.endpoint, pids, mainThreads, loseTwoDisks };
+  return { endpoints, member: members[0]?.endpoint, pids, mainThreads, catalogCalls: etcd?.calls, loseTwoDisks };
 }
 
 type Server = { readonly directory: string; readonly pid: number; readonly endpoint: HttpEndpoint };
@@ -136,7 +139,8 @@ async function startEtcd({ folder, stack }: Place) {
     ...[`--listen-client-urls=http://${loopback}:${port}`, `--advertise-client-urls=http://${loopback}:${port}`],
   ];
   const { pid } = stack.adopt(await startServer('etcd', args, { port, isQuiet: true }), kill);
-  return { pid, url: `etcd://${loopback}:${port}/copyset` };
+  const calls = async () => (await scrape([{ address: loopback }], port))('grpc_server_started_total');
+  return { pid, url: `etcd://${loopback}:${port}/copyset`, calls };
 }
 
 /** In a container, the nodes of MinIO refuse 127.0.0.1. So they get this address in the private network. */

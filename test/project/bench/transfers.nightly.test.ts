@@ -35,7 +35,7 @@ test.skipIf(process.platform !== 'linux')('a quick run measures its rows, and de
 test('a download fails if it returns the bytes of another object', async () => {
   const server = await startCopyset(await newFolder(), { copies: 1 });
   onTestFinished(() => server.stop());
-  const checkpoint = { name: 'step', parts: 1 };
+  const checkpoint = { name: 'step', parts: 1, partBytes: 8 * MiB };
   await save([server.endpoint], checkpoint);
   expect(await load([server.endpoint], checkpoint)).toBe(64 * MiB);
   using client = clientFor(server.endpoint);
