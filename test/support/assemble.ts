@@ -1,8 +1,9 @@
 import { readFile } from 'node:fs/promises';
 import wabt from 'wabt';
 
-/** Assembles the text of a WebAssembly kernel, and returns its bytes in base64. */
-export async function assemble(file: URL): Promise<string> {
-  const module = (await wabt()).parseWat(file.pathname, await readFile(file, 'utf8'), { relaxed_simd: true });
+/** Assembles the text of a WebAssembly kernel, or the file that has it, and returns its bytes in base64. */
+export async function assemble(source: URL | string): Promise<string> {
+  const text = source instanceof URL ? await readFile(source, 'utf8') : source;
+  const module = (await wabt()).parseWat('kernel.wat', text, { relaxed_simd: true });
   return Buffer.from(module.toBinary({}).buffer).toString('base64');
 }

@@ -1,6 +1,6 @@
 /**
- * Loads our own small WebAssembly kernels. Each has its text in a .wat file, and its assembled bytes in the .ts file of
- * the same name, so that no assembler is needed at run time. A test compares the two, and prints the right bytes.
+ * Loads our own small WebAssembly kernels. Each has its text in a .wat or .wat.ts file, and its assembled bytes in a
+ * file beside it, so that no assembler is needed at run time. A test compares the two, and prints the right bytes.
  */
 
 /** The types of Node do not include WebAssembly. */

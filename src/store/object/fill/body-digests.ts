@@ -6,10 +6,12 @@
  * (docs/design/writes.md). Stored ETags are never recomputed.
  */
 import { present } from '../../../base/assert.ts';
+import type { Computation } from '../../../base/async/computation.ts';
 import { hex, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { BodyHasher, sha256 } from '../../../base/hash/hash.ts';
 import type { Hasher } from '../../../base/hash/hasher.ts';
+import { LaneMd5 } from '../../../base/hash/md5-lanes.ts';
 import { combineChecksums, startChecksum } from '../../../contracts/s3/checksum.ts';
 import { chunkBytes } from '../../volume/stored-form.ts';
 import { opaqueEtag } from '../content/etags.ts';
@@ -18,6 +20,8 @@ import type { BodyEnd, FilledBlock, FillRule } from './contract.ts';
 
 /** Bodies up to this size always get an MD5 as their ETag. */
 const smallBodyBytes = 64 * 1024;
+/** A smaller body arrives so quickly that it would rarely meet another one in the lanes. */
+const minLaneBytes = 512 * 1024;
 const maxNamesLength = 64 * 1024;
 
 export class BodyDigests {
@@ -25,7 +29,7 @@ export class BodyDigests {
   readonly #rule: FillRule;
   /** A larger body gets an opaque ETag. */
   readonly #maxMd5Bytes: number;
-  #md5: BodyHasher | undefined;
+  #md5: BodyHasher | LaneMd5 | undefined;
   #crc64: Hasher | undefined;
   /** The CRC32 of the blocks so far, if the client's checksum can be combined from their tables. */
   #crc32: Uint8Array | undefined;
@@ -39,7 +43,10 @@ export class BodyDigests {
     this.#body = body;
     this.#rule = rule;
     this.#maxMd5Bytes = (rule.md5Etags && !rule.hidesMd5) || body.md5 !== undefined ? Infinity : smallBodyBytes;
-    if (this.#needsMd5(body.declaredBytes ?? 0)) this.#md5 = new BodyHasher('md5');
+    const isLarge = (body.declaredBytes ?? Infinity) >= minLaneBytes;
+    // Plaintext that is encrypted in place cannot wait for the lanes.
+    if (isLarge && this.#needsMd5(Infinity) && rule.stream === undefined) this.#md5 = new LaneMd5();
+    else if (this.#needsMd5(body.declaredBytes ?? 0)) this.#md5 = new BodyHasher('md5');
   }
 
   /** Await this before the first `update`. */
@@ -50,6 +57,7 @@ export class BodyDigests {
     else if (kind !== undefined && kind !== 'crc64nvme' && kind !== 'md5') this.#other = await startChecksum(kind);
   }
 
+  /** Unless the body is encrypted, the bytes must stay unchanged until `leaveBlock`. */
   update(plain: Uint8Array): void {
     if (plain.byteLength === 0) return;
     this.#bytes += plain.byteLength;
@@ -57,6 +65,16 @@ export class BodyDigests {
     this.#md5?.update(plain);
     this.#crc64?.update(plain);
     this.#other?.update(plain);
+  }
+
+  /** Returns the work on the block's bytes that `update` has put off, if there may be any. */
+  catchUp(): Computation<void> | undefined {
+    return this.#md5 instanceof LaneMd5 ? this.#md5.catchUp() : undefined;
+  }
+
+  /** Afterwards, nothing reads the block's memory. Call this after a failure, too. */
+  leaveBlock(): void {
+    if (this.#md5 instanceof LaneMd5) this.#md5.release();
   }
 
   addBlock(block: FilledBlock): void {

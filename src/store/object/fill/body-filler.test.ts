@@ -7,6 +7,7 @@ import { randomTensors, safetensorsOf } from '../../../../test/support/safetenso
 import { hex } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { ChunkEncryptor, encryptedBytes } from '../../../base/encryption/chunks.ts';
+import { LaneMd5 } from '../../../base/hash/md5-lanes.ts';
 import { blockPageOffset, pageOffsetOf } from '../../../base/memory/aligned-memory.ts';
 import { libc } from '../../../base/os/libc.ts';
 import { pick, seededRandom } from '../../../base/random.ts';
@@ -27,6 +28,7 @@ const content = random.bytes(700 * KiB);
 const stream = { key: random.bytes(32), number: 7 };
 const largeTensorBytes = 8 * KiB;
 const saltSeed = 2;
+const copies = { copies: 3, writeQuorum: 3 };
 
 /** The pieces have random sizes, and are overwritten when they are released. */
 function inPieces(bytes: Uint8Array, isDeclared = true): Body {
@@ -47,12 +49,7 @@ async function write(body: Body, rule: Partial<Parameters<typeof writeContent>[3
   const context = { ...storage.context, random: seededRandom(saltSeed) };
   const all = { blockBytes: 300 * KiB, md5Etags: true, ...rule };
   try {
-    return await withSession(
-      context,
-      { copies: 3, writeQuorum: 3 },
-      (own) => writeContent(context, own, body, all),
-      {},
-    );
+    return await withSession(context, copies, (own) => writeContent(context, own, body, all), {});
   } finally {
     expect([context.memory.inUse, context.blockMemory.usedBytes]).toEqual([0, 0]);
   }
@@ -98,6 +95,31 @@ test('a safetensors file is cut at its sections, also if its header fills one bl
       expect(written.content.blocks).toEqual(blocksOf(file, blockBytes, sections));
     }
   }
+});
+
+test('concurrent uploads get their MD5s, and those that fail leave no bytes in the lanes', async () => {
+  const upload = async (at: number) => {
+    const bytes = content.subarray(at * 1001);
+    const body = inPieces(bytes, at % 2 === 0);
+    const rule = { blockBytes: 300 * KiB + at, ...(at % 4 === 3 && { stream }) };
+    const written = (declaredBytes: number | undefined) =>
+      withSession(
+        storage.context,
+        copies,
+        (own) => {
+          return writeContent(storage.context, own, { ...body, declaredBytes }, { ...rule, md5Etags: true });
+        },
+        {},
+      );
+    if (at % 3 === 2) await expect(written(580 * KiB)).rejects.toThrow('more than the declared');
+    else expect((await written(body.declaredBytes)).etag).toBe(hash('md5', bytes));
+  };
+  await Promise.all(Array.from({ length: 12 }, (_, at) => upload(at)));
+  // Only a body that is alone in the thread hashes its bytes as they arrive.
+  const alone = new LaneMd5();
+  alone.update(content.subarray(0, 256 * KiB));
+  expect([...alone.catchUp()]).toEqual([]);
+  alone.release();
 });
 
 const plainRule = { classId: 3, md5Etags: true, largeTensorBytes } as const;

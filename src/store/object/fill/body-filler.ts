@@ -4,6 +4,7 @@
  */
 import { assert, present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
+import type { Computation } from '../../../base/async/computation.ts';
 import { Steps } from '../../../base/async/steps.ts';
 import { alignUp } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
@@ -67,12 +68,16 @@ export class BodyFiller implements Filler, ByteSink, WatchedUpload {
     try {
       if (this.receivedBytes === 0) await this.#digests.start();
       await this.#receive(block);
+      this.#filling = undefined;
+      const steps = block.unhashedBytes > smallRestBytes ? new Steps(this.#options.clock) : undefined;
+      if (steps?.isPauseDue()) await steps.pause(this.#options);
+      if (this.#encryptor === undefined) this.#digests.update(block.nextSlice());
+      const hashing = this.#digests.catchUp();
+      if (hashing !== undefined) await this.#inSteps(hashing);
     } finally {
       this.#filling = undefined;
+      this.#digests.leaveBlock();
     }
-    const steps = block.unhashedBytes > smallRestBytes ? new Steps(this.#options.clock) : undefined;
-    if (steps?.isPauseDue()) await steps.pause(this.#options);
-    if (this.#encryptor === undefined) this.#digests.update(block.nextSlice());
     const filled = block.filledBytes === 0 ? undefined : block.finish();
     if (filled !== undefined) this.#digests.addBlock(filled);
     const end = this.#hasEnded && !this.#encryptor?.hasOverflow ? await this.#digests.finish() : undefined;
@@ -143,10 +148,13 @@ export class BodyFiller implements Filler, ByteSink, WatchedUpload {
   }
 
   /** This is a second pass, because the fragments depend on the final size of the block. */
-  async #computeParity({ memory }: BlockSpace, { bytes, table }: FilledBlock): Promise<Uint8Array> {
+  #computeParity({ memory }: BlockSpace, { bytes, table }: FilledBlock): Promise<Uint8Array> {
     assert(memory !== undefined, 'a large block has shared memory');
     const payload = [memory.subarray(0, bytes)];
-    const computation = computeParity(this.#rule.classId, { payload, table }, parityIn(memory, bytes));
+    return this.#inSteps(computeParity(this.#rule.classId, { payload, table }, parityIn(memory, bytes)));
+  }
+
+  async #inSteps<T>(computation: Computation<T>): Promise<T> {
     const steps = new Steps(this.#options.clock);
     for (;;) {
       if (steps.isPauseDue()) await steps.pause(this.#options);
