@@ -4,6 +4,7 @@
  * have.
  */
 import { libc, pageBytes } from '../os/libc.ts';
+import { MiB } from '../units.ts';
 
 /**
  * Direct reads and writes need memory addresses, positions and lengths that are multiples of this. It decides where
@@ -17,11 +18,46 @@ export const directAlignBytes = 4096;
  */
 export const blockPageOffset = 192;
 
-/** Allocates memory that other threads can use. It begins at a page of the kernel, if its address is known. */
+const hugePageBytes = 2 * MiB;
+/** A buffer with huge pages adds two mappings, and Linux allows a process only 65,530 by default. */
+const maxHugeBuffers = 4096;
+const huge = { buffers: new WeakSet<Uint8Array>(), count: 0 };
+
+/**
+ * Allocates memory that other threads can use. It begins at a page of the kernel, if its address is known. A large
+ * buffer gets huge pages, which the kernel provides and hands to a disk much faster. None extends beyond the buffer.
+ */
 export function allocateAlignedShared(bytes: number): Uint8Array<SharedArrayBuffer> {
-  const buffer = new SharedArrayBuffer(bytes + pageBytes);
-  const offset = (libc?.addressOf(new Uint8Array(buffer)) ?? 0) % pageBytes;
-  return new Uint8Array(buffer, (pageBytes - offset) % pageBytes, bytes);
+  const isHuge = libc !== undefined && bytes >= hugePageBytes && huge.count < maxHugeBuffers;
+  const unitBytes = isHuge ? hugePageBytes : pageBytes;
+  const room = new Uint8Array(new SharedArrayBuffer(bytes + unitBytes));
+  const offset = (libc?.addressOf(room) ?? 0) % unitBytes;
+  const pages = new Uint8Array(room.buffer, (unitBytes - offset) % unitBytes, bytes);
+  if (!isHuge) return pages;
+  // The allocator may have handed out pages that were used before, and no budget counts those around the buffer.
+  libc?.discard(room);
+  huge.buffers.add(pages);
+  huge.count += 1;
+  restoreHugePages(pages);
+  return pages;
+}
+
+/**
+ * Returns all but the first `keptBytes` of a result of `allocateAlignedShared` to the kernel. It then has only small
+ * pages, because a slow client would otherwise hold a huge one for its few bytes.
+ */
+export function discardEnd(pages: Uint8Array, keptBytes: number): void {
+  const end = pages.subarray(keptBytes);
+  if (huge.buffers.has(pages)) {
+    libc?.allowHugePages(pages, false);
+    libc?.splitHugePages(end);
+  }
+  libc?.discard(end);
+}
+
+/** Call this before a buffer is used at its full size again after `discardEnd`. */
+export function restoreHugePages(pages: Uint8Array): void {
+  if (huge.buffers.has(pages)) libc?.allowHugePages(pages, true);
 }
 
 /** Offset of the first byte in its unit of `directAlignBytes`; undefined if the address cannot be read. */

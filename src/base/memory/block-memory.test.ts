@@ -1,3 +1,4 @@
+import { existsSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { libc } from '../os/libc.ts';
 import { MiB } from '../units.ts';
@@ -53,6 +54,26 @@ test('shrinking keeps the start of a buffer, and returns the other pages', ({ sk
   expect([pageOffsetOf(taken), taken[MiB - 1], taken[2 * MiB], inMiB(memory.usedBytes)]).toEqual([192, 7, 0, 1]);
   give(taken);
   expect(memory.usedBytes).toBe(0);
+});
+
+/** Returns what the kernel says about the mapping in which these bytes begin. */
+function mappingOf(bytes: Uint8Array) {
+  const address = libc?.addressOf(bytes) ?? 0;
+  const mappings = readFileSync('/proc/self/smaps', 'utf8').split(/\n(?=[0-9a-f]+-)/);
+  const text = mappings.findLast((each) => Number.parseInt(each, 16) <= address) ?? '';
+  return { wantsHugePages: /VmFlags:.* hg/.test(text), residentKiB: Number(/\nRss: +(\d+)/.exec(text)?.[1]) };
+}
+
+test('a large buffer has huge pages, except while it is shrunk', ({ skip }) => {
+  skip(libc === undefined || !existsSync('/sys/kernel/mm/transparent_hugepage'), 'this needs the huge pages of Linux');
+  const memory = new BlockMemory({ budgetBytes: 16 * MiB });
+  const taken = memory.take(8 * MiB);
+  expect(mappingOf(taken).wantsHugePages).toBe(true);
+  memory.shrink(taken, 64 * 1024);
+  taken.fill(7, 0, 64 * 1024);
+  expect([mappingOf(taken), memory.usedBytes]).toEqual([{ wantsHugePages: false, residentKiB: 64 }, 64 * 1024]);
+  give(taken);
+  expect(mappingOf(memory.take(8 * MiB)).wantsHugePages).toBe(true);
 });
 
 test('trim frees the buffers that were unused since the last call', () => {

@@ -15,7 +15,7 @@
 import { assert } from '../assert.ts';
 import { alignUp, copyInto, copyOf } from '../bytes.ts';
 import { libc, pageBytes as machinePageBytes } from '../os/libc.ts';
-import { allocateAlignedShared, directAlignBytes } from './aligned-memory.ts';
+import { allocateAlignedShared, directAlignBytes, discardEnd, restoreHugePages } from './aligned-memory.ts';
 
 /** Smaller buffers are ordinary memory, unless the caller asks for shared memory. */
 const minPooledBytes = 64 * 1024;
@@ -136,7 +136,7 @@ export class BlockMemory {
     const { extent } = use;
     const keptBytes = alignUp(view.byteOffset - extent.pages.byteOffset + bytes, this.#pageBytes);
     if (keptBytes >= extent.residentBytes) return;
-    libc.discard(extent.pages.subarray(keptBytes));
+    discardEnd(extent.pages, keptBytes);
     this.#usedBytes -= extent.residentBytes - keptBytes;
     extent.residentBytes = keptBytes;
   }
@@ -186,6 +186,7 @@ export class BlockMemory {
   #discard({ pages, ballast }: Allocation): void {
     if (libc === undefined) return;
     libc.discard(pages);
+    restoreHugePages(pages);
     // The collector tolerates garbage in proportion to the memory that it believes to be in use.
     freeMemory(ballast.buffer);
     this.#empty.getOrInsertComputed(pages.byteLength, () => []).push(pages);

@@ -57,6 +57,10 @@ export type Libc = {
   duplicate(fd: number): number;
   /** Returns the whole pages within `bytes` to the kernel. They then read as zeros (madvise(2), MADV_DONTNEED). */
   discard(bytes: Uint8Array): void;
+  /** Tells the kernel whether to use huge pages for `bytes` (madvise(2), MADV_HUGEPAGE and MADV_NOHUGEPAGE). */
+  allowHugePages(bytes: Uint8Array, isAllowed: boolean): void;
+  /** Splits the huge pages that lie only partly within `bytes`, so that their parts can be freed (MADV_COLD). */
+  splitHugePages(bytes: Uint8Array): void;
   /** The memory address of `bytes`. It never changes. */
   addressOf(bytes: Uint8Array): number;
 };
@@ -78,7 +82,7 @@ const currentDirectory = -100;
 const [ipprotoTcp, tcpCork, tcpQuickAck] = [6, 3, 12];
 const rwfNowait = 8;
 const pollRdHup = 0x2000;
-const [willNeed, dontNeed] = [3, 4];
+const [willNeed, dontNeed, hugePages, noHugePages, cold] = [3, 4, 14, 15, 20];
 const sendFlags = { dontWait: 0x40, noSignal: 0x4000, more: 0x8000 } as const;
 
 /** The offsets of fields in `struct statx`. They are part of the kernel's stable ABI. */
@@ -160,7 +164,7 @@ function bind(koffi: Koffi): Libc {
     },
     load: bindLoad(sendfile, (fd) => cachestat(cachestatCall, fd, BigUint64Array.of(0n, 1n), stat, 0) === 0),
     request: bindRequest(lib),
-    discard: bindDiscard(koffi, lib, pageBytes),
+    ...bindAdvice(koffi, lib, pageBytes),
     duplicate: bindDuplicate(lib),
     hasHungUp: bindHasHungUp(lib),
     isOnlyOpener: bindIsOnlyOpener(lib),
@@ -168,13 +172,20 @@ function bind(koffi: Koffi): Libc {
   };
 }
 
-function bindDiscard(koffi: Koffi, lib: ReturnType<Koffi['load']>, pageBytes: number): Libc['discard'] {
+type Advice = Pick<Libc, 'discard' | 'allowHugePages' | 'splitHugePages'>;
+
+function bindAdvice(koffi: Koffi, lib: ReturnType<Koffi['load']>, pageBytes: number): Advice {
   const madvise = lib.func('int madvise(uint64_t address, uint64_t bytes, int advice)');
-  return (bytes) => {
+  const advise = (bytes: Uint8Array, advice: number) => {
     const address = Number(koffi.address(bytes));
     const from = Math.ceil(address / pageBytes) * pageBytes;
     const to = Math.floor((address + bytes.byteLength) / pageBytes) * pageBytes;
-    if (from < to) madvise(from, to - from, dontNeed);
+    if (from < to) madvise(from, to - from, advice);
+  };
+  return {
+    discard: (bytes) => advise(bytes, dontNeed),
+    allowHugePages: (bytes, isAllowed) => advise(bytes, isAllowed ? hugePages : noHugePages),
+    splitHugePages: (bytes) => advise(bytes, cold),
   };
 }
 
