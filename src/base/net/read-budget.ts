@@ -12,10 +12,15 @@ import { freeIfWhole } from '../memory/block-memory.ts';
 import { bufferLittle, holdReads } from '../node-internals/socket-handle.ts';
 import { runForTeam, unidentified } from '../teams/current-team.ts';
 import { type threadTime, threadTimeOf } from '../teams/thread-time.ts';
-import { KiB } from '../units.ts';
+import { KiB, MiB } from '../units.ts';
 
-/** The small budget applies once the iteration's allowance is used up, unless the connection has waited for a step. */
-const budgetMs = { full: 1, small: 0.25 };
+/**
+ * The small budget applies once the iteration's allowance is used up, unless the connection has waited for a step.
+ * Stopping a connection costs CPU time, so an undisturbed team gets enough for all that Node reads in an iteration.
+ */
+const budgetMs = { undisturbed: 5, full: 1, small: 0.25 };
+/** A request with at least this large a body gains little from short iterations. */
+const largeBodyBytes = MiB;
 /** This many bytes take about as long as the small budget, if they have the costliest framing. */
 const smallSliceBytes = 4 * KiB;
 
@@ -65,6 +70,11 @@ export class ReadBudget {
     return this.#isFull ? Number.POSITIVE_INFINITY : smallSliceBytes;
   }
 
+  /** Call this when a request begins, with the size that it declares for its body. */
+  noteRequest(bodyBytes: number): void {
+    if (!(bodyBytes >= largeBodyBytes)) this.#time.noteSmallRequest();
+  }
+
   /** Call this when the sender of a request is verified. The connection then need not wait behind strangers. */
   chargeTo(team: string): void {
     this.#team = team;
@@ -89,7 +99,8 @@ export class ReadBudget {
     this.#chargedAtMs = this.#time.chargeSince(this.#team, sinceMs);
     if (sinceMs !== undefined) this.#usedMs += this.#chargedAtMs - sinceMs;
     if (this.#renewal !== undefined || this.#usedMs < budgetMs.small) return;
-    if (this.#usedMs >= budgetMs.full || !this.#isFull) this.#stop();
+    const fullMs = this.#time.isUndisturbed(this.#team) ? budgetMs.undisturbed : budgetMs.full;
+    if (this.#usedMs >= fullMs || !this.#isFull) this.#stop();
   }
 
   /** Charges work on input that was read earlier. */

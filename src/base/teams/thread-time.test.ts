@@ -1,9 +1,9 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { Steps } from '../async/steps.ts';
-import { steadyClock, systemClock } from '../clock.ts';
+import { type Clock, steadyClock, systemClock } from '../clock.ts';
 import { ReadBudget } from '../net/read-budget.ts';
-import { runForTeam, runRequest, serverTeam } from './current-team.ts';
+import { runForTeam, runRequest, serverTeam, unidentified } from './current-team.ts';
 import { reportThreadTime, threadTime, threadTimeOf } from './thread-time.ts';
 
 /** A thread whose clock advances only by the work of the test. */
@@ -85,20 +85,42 @@ test("a team's short work gets past its connections that wait for their budgets"
   await uploads;
 });
 
-test('eight uploads together take about a millisecond in each iteration', async () => {
+/** Returns the shortest and the longest iteration of eight uploads that always have input, once they have settled. */
+async function iterationsOfUploads(teams: readonly string[], beside?: (clock: Pick<Clock, 'monotonicMs'>) => void) {
   const { clock } = startThread();
   const budgets = Array.from({ length: 8 }, () => new ReadBudget(clock));
+  for (const [at, budget] of budgets.entries()) budget.chargeTo(teams[at % teams.length] as string);
   const readRecord = () => {
     clock.nowMs += 0.1;
   };
   const iterationsMs: number[] = [];
-  for (let iteration = 0; iteration < 50; iteration++) {
+  for (let iteration = 0; iteration < 200; iteration++) {
     const sinceMs = clock.nowMs;
+    beside?.(clock);
     for (const budget of budgets) while (budget.renewal === undefined) budget.spend(readRecord);
     iterationsMs.push(clock.nowMs - sinceMs);
     await nextIteration();
   }
-  expect([Math.min(...iterationsMs.slice(5)) > 0.9, Math.max(...iterationsMs.slice(5)) < 1.5]).toEqual([true, true]);
+  return { shortestMs: Math.min(...iterationsMs.slice(150)), longestMs: Math.max(...iterationsMs.slice(150)) };
+}
+
+test.each<[string, ...Parameters<typeof iterationsOfUploads>]>([
+  ['small requests arrive', ['a'], (clock) => new ReadBudget(clock).noteRequest(4096)],
+  ['requests without a length arrive', ['a'], (clock) => new ReadBudget(clock).noteRequest(Number.NaN)],
+  ['connections arrive', ['a'], (clock) => threadTimeOf(clock).noteConnection()],
+  ['they belong to two teams', ['a', 'b']],
+  ['their sender is unknown', [unidentified]],
+])('eight uploads together take about a millisecond in each iteration if %s', async (_, ...situation) => {
+  const { shortestMs, longestMs } = await iterationsOfUploads(...situation);
+  expect([shortestMs > 0.9, longestMs < 1.5]).toEqual([true, true]);
+});
+
+test('the uploads of an undisturbed team get longer iterations, which still have a limit', async () => {
+  const { shortestMs, longestMs } = await iterationsOfUploads(['a'], (clock) =>
+    new ReadBudget(clock).noteRequest(2 ** 23),
+  );
+  expect(shortestMs).toBeGreaterThan(4);
+  expect(longestMs).toBeLessThan(15);
 });
 
 test('a job gets half of the time beside requests that never pause', async () => {

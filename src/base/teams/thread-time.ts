@@ -21,6 +21,8 @@ const allowanceMs = { ordinary: 8, heavy: 0.5 };
 const idleIterationMs = 0.05;
 /** A team that has waited this long for a step gets the small allowance, or its new work could starve the old. */
 const overdueMs = 50;
+/** After a small request or another tenant's work, iterations stay short for this long, because more may follow. */
+const disturbedMs = 100;
 const halfLifeMs = 100;
 /** A team is never heavy with less recent time than this, which is about a tenth of the thread. */
 const minHeavyMs = 10;
@@ -83,6 +85,8 @@ class ThreadTime {
   #agedAtMs = 0;
   #hasNewTeam = false;
   #heavyFromMs = Number.POSITIVE_INFINITY;
+  #latestTenant: Account | undefined;
+  #disturbedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Stopwatch) {
     this.#clock = clock;
@@ -110,10 +114,23 @@ class ThreadTime {
 
   /**
    * This method and `chargeSince` serve the callbacks of sockets. Those have no current team, and are too frequent for
-   * `isPauseDue`, which would create a promise for each. Work that `isLong` gets only the small allowance.
+   * `isPauseDue`, which would create a promise for each. Work that `isLong` gets only the small allowance,
+   * unless its team is undisturbed.
    */
   hasAllowance(team: string, { isLong = false } = {}): boolean {
-    return isLong ? this.#usedAllowanceMs < allowanceMs.heavy : this.#hasAllowance(this.#accountOf(team));
+    if (isLong && !this.isUndisturbed(team)) return this.#usedAllowanceMs < allowanceMs.heavy;
+    return this.#hasAllowance(this.#accountOf(team));
+  }
+
+  /** Whether the thread has lately served nothing but this tenant's large uploads, so that nobody needs it soon. */
+  isUndisturbed(team: string): boolean {
+    const isCalm = this.#nowMs - this.#disturbedAtMs >= disturbedMs && this.#iterationsSinceConnection >= 2;
+    return isCalm && this.#latestTenant?.team === team;
+  }
+
+  /** Call this when a request begins that is not a large upload. */
+  noteSmallRequest(): void {
+    this.#disturbedAtMs = this.#clock.monotonicMs();
   }
 
   /** Charges work that has just ended, except for what was measured anyway. Returns the time for the next call. */
@@ -223,6 +240,9 @@ class ThreadTime {
     this.#payer.recentMs += ms;
     this.#payer.unreportedMs += ms;
     if (this.#step === undefined) this.#usedAllowanceMs += ms;
+    if (this.#payer === this.#latestTenant || !isTenant(this.#payer.team)) return;
+    this.#latestTenant = this.#payer;
+    this.#disturbedAtMs = this.#nowMs;
   }
 
   #stopMeasuring(): void {

@@ -58,7 +58,7 @@ test('a body that waits for its budget does not count as a slow client', async (
   await receiving;
 });
 
-/** Runs uploads whose sockets always have 2 MiB to read, one for each of `teams`. */
+/** Runs uploads whose sockets always have 2 MiB to read, one for each of `teams`, beside small requests. */
 async function saturate(teams: readonly string[], msPerRecord?: number) {
   const { clock, open } = startThread(msPerRecord);
   const uploads = teams.map((team) => {
@@ -69,6 +69,7 @@ async function saturate(teams: readonly string[], msPerRecord?: number) {
   const iterationsMs: number[] = [];
   while (clock.nowMs < 1000) {
     const sinceMs = clock.nowMs;
+    threadTimeOf(clock).noteSmallRequest();
     for (const { body, budget } of uploads)
       for (let read = 0; read < 128 && !body.isFull; read++) budget.spend(() => body.push(record));
     await nextIteration();

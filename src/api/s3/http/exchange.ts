@@ -58,6 +58,8 @@ export class Exchange {
     const { head, admission, outcome } = request;
     const { queues, s3Api } = this.#context;
     const { signal } = this.#transport;
+    const declared = head.headers.get('x-amz-decoded-content-length') ?? head.headers.get('content-length');
+    this.#transport.budget?.noteRequest(Number(declared));
     const arriving = queues.arrivals.pass();
     if (arriving !== undefined) await arriving;
     try {
