@@ -4,7 +4,7 @@ import { type AddressInfo, connect as connectPlain, createServer as createPlainS
 import { Readable } from 'node:stream';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { connect, createServer } from 'node:tls';
-import { expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { testCertificate } from '../../../test/support/test-certificate.ts';
 import { seededRandom } from '../random.ts';
 import { KiB, MiB } from '../units.ts';
@@ -115,6 +115,61 @@ test.each([true, false])('a TLS socket delivers all bytes, and few after a pause
   }
   expect(Buffer.concat(pieces).equals(sent)).toBe(true);
   expect(bytesInScratch).toBe(hasOnread ? MiB : 0);
+});
+
+async function securePair() {
+  const server = createServer(testCertificate);
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const { port } = server.address() as AddressInfo;
+  const client = connect({ host: '127.0.0.1', port, ca: testCertificate.cert, servername: 'localhost' });
+  const [accepted] = (await once(server, 'secureConnection')) as [Socket];
+  onTestFinished(() => {
+    for (const socket of [client, accepted]) socket.destroy();
+    server.close();
+  });
+  return { client, accepted };
+}
+
+describe.each([
+  ['plain', plainPair],
+  ['TLS', securePair],
+])('a %s socket that is given other memory for its next read', (_, pair) => {
+  test('fills exactly that memory, and then returns to its own', async () => {
+    const { client, accepted } = await pair();
+    const [scratch, sent] = [new Uint8Array(KiB), seededRandom(2).bytes(MiB)];
+    const shared = new Uint8Array(new SharedArrayBuffer(MiB));
+    const end = 500_001;
+    const pieces: Buffer[] = [];
+    let at = 0;
+    const onBytes = (bytes: Uint8Array) => {
+      pieces.push(Buffer.from(bytes));
+      at += bytes.byteLength;
+      return true;
+    };
+    readInto(accepted, scratch, onBytes, () => (at < end ? shared.subarray(at, end) : undefined));
+    client.end(sent);
+    await once(accepted, 'end');
+    expect(Buffer.concat(pieces).equals(sent)).toBe(true);
+    const expected = Buffer.from(sent).fill(0, 0, pieces[0]?.byteLength).fill(0, end);
+    expect(expected.equals(shared)).toBe(true);
+  });
+
+  test.each(['during a read', 'between reads'])('leaves it alone after it is destroyed %s', async (when) => {
+    const { client, accepted } = await pair();
+    const shared = new Uint8Array(new SharedArrayBuffer(MiB));
+    const closed = once(accepted, 'close');
+    const onBytes = () => {
+      if (when === 'during a read') accepted.destroy();
+      return true;
+    };
+    readInto(accepted, new Uint8Array(KiB), onBytes, () => shared);
+    client.on('error', () => undefined);
+    if (when === 'between reads') await deliver(client, 'a');
+    client.write(Buffer.alloc(64 * KiB, 1));
+    if (when === 'between reads') accepted.destroy();
+    await closed;
+    expect(shared.includes(1)).toBe(false);
+  });
 });
 
 test('without onread, a paused socket stops reading after a few records, however small they are', () => {

@@ -72,15 +72,33 @@ export function socketBelow(secure: Socket): Socket {
  * use its bytes only during the call. If it returns false, the socket reads no more from the kernel until it is
  * resumed, but TLS still delivers the records that it has read already.
  *
+ * After each read, `nextBuffer` may name other memory for the next one, even shared memory. That saves the copy from
+ * `scratch`. The socket keeps this memory until it has read into it or is destroyed.
+ *
  * If the socket lacks the private fields, or already holds input, this function uses `data` events.
  */
-export function readInto(socket: Socket, scratch: Uint8Array, onBytes: (bytes: Uint8Array) => boolean): void {
+export function readInto(
+  socket: Socket,
+  scratch: Uint8Array,
+  onBytes: (bytes: Uint8Array) => boolean,
+  nextBuffer?: () => Uint8Array | undefined,
+): void {
+  type Handle = { useUserBuffer?(memory: Uint8Array): void; onread(): unknown };
   const symbols = Object.getOwnPropertySymbols(socket);
   const [buffer, callback] = ['kBuffer', 'kBufferCb'].map((name) => symbols.find((it) => it.description === name));
-  const { _handle: handle } = socket as { _handle?: { useUserBuffer?(memory: Uint8Array): void } | null };
+  const { _handle: handle } = socket as { _handle?: Handle | null };
   bufferLittle(socket);
   socket.on('data', (bytes: Buffer) => onBytes(bytes) || socket.pause());
   if (!buffer || !callback || !handle?.useUserBuffer || socket.readableLength > 0) return;
-  Object.assign(socket, { [buffer]: scratch, [callback]: (bytes: number) => onBytes(scratch.subarray(0, bytes)) });
+  let target = scratch;
+  Object.assign(socket, { [buffer]: scratch, [callback]: (bytes: number) => onBytes(target.subarray(0, bytes)) });
   handle.useUserBuffer(scratch);
+  if (nextBuffer === undefined) return;
+  // The option `onread` can change its buffer too, but throws for shared memory.
+  const { onread } = handle;
+  handle.onread = () => {
+    onread.call(handle);
+    target = (socket.destroyed ? undefined : nextBuffer()) ?? scratch;
+    return target;
+  };
 }

@@ -41,7 +41,9 @@ const minHeartbeatsPerSilence = 8;
 const maxHeartbeatBytes = 4 * KiB;
 /** The socket gets this much at a time, which limits the ciphertext that waits for a slow peer. */
 const maxBatchBytes = 256 * KiB;
-/** All connections of a thread read into this buffer. Each read is processed before the next one. */
+/**
+ * The connections of a thread read into this buffer, unless a body has begun. Each read is processed before the next.
+ */
 const scratch = Buffer.allocUnsafeSlow(128 * KiB);
 
 /** A frame that waits to be sent. `pieces` has the part that the socket does not have yet, in reverse order. */
@@ -82,10 +84,11 @@ export class FramedSocket {
 
   constructor(socket: Socket) {
     this.#socket = socket;
-    readInto(socket, scratch, (bytes) => {
+    const onBytes = (bytes: Uint8Array) => {
       this.#receive(bytes);
       return !this.#reader.isWaiting;
-    });
+    };
+    readInto(socket, scratch, onBytes, () => this.#reader.nextPart(scratch.byteLength));
     this.#socket.on('error', (cause) => this.close(new CopysetError('closed', cause.message, { cause })));
     const onEnd = () => this.close(new CopysetError('closed', 'the connection was closed'));
     this.#socket.on('end', onEnd).on('close', onEnd);

@@ -123,6 +123,13 @@ export class FrameReader {
     this.#sink = undefined;
   }
 
+  /** The memory for the next bytes of the current body, if it has any. Bytes that arrive in it are not copied. */
+  nextPart(maxBytes: number): Uint8Array | undefined {
+    const into = this.#sink?.into;
+    const from = (into?.byteLength ?? 0) - this.#missingBytes;
+    return into?.subarray(from, from + maxBytes);
+  }
+
   /** Copies what it needs, so the chunk can be reused afterwards. */
   push(chunk: Uint8Array): void {
     let at = 0;
@@ -136,7 +143,8 @@ export class FrameReader {
     const sink = this.#sink;
     if (sink !== undefined) {
       const filledBytes = sink.into.byteLength - this.#missingBytes;
-      copyInto(sink.into, bytes === chunk.byteLength ? chunk : chunk.subarray(at, at + bytes), filledBytes);
+      const isInPlace = chunk.buffer === sink.into.buffer && chunk.byteOffset === sink.into.byteOffset + filledBytes;
+      if (!isInPlace) copyInto(sink.into, chunk.subarray(at, at + bytes), filledBytes);
       sink.onProgress?.(filledBytes + bytes);
     }
     this.#advance(bytes);

@@ -142,12 +142,12 @@ export function checksumTable(payload: readonly Uint8Array[], known: readonly nu
   let [at, crc] = [0, 0];
   for (const piece of payload) {
     for (let from = 0; from < piece.byteLength;) {
-      const part = piece.subarray(from, from + chunkBytes - (at % chunkBytes));
+      const bytes = Math.min(piece.byteLength - from, chunkBytes - (at % chunkBytes));
       const chunk = Math.floor(at / chunkBytes);
-      crc = known[chunk] ?? crc32(part, at % chunkBytes === 0 ? 0 : crc);
+      crc = known[chunk] ?? crc32(piece.subarray(from, from + bytes), at % chunkBytes === 0 ? 0 : crc);
       table.writeUInt32LE(crc, chunk * 4);
-      from += part.byteLength;
-      at += part.byteLength;
+      from += bytes;
+      at += bytes;
     }
   }
   return table;
