@@ -146,13 +146,15 @@ export class ServerSession {
     const call = this.#admit(id, announced);
     if (call === undefined) return undefined;
     if (isInline && requestBytes <= maxUncountedBytes) return this.#receive(call);
-    const permit = isInline ? this.#options.budget.tryReserve(queue, requestBytes) : undefined;
+    const permit = this.#options.budget.tryReserve(queue, requestBytes);
     if (permit === undefined) {
-      void this.#invite(call);
+      void this.#inviteLater(call);
       return undefined;
     }
     call.releases.push(permit.release);
-    return this.#receive(call);
+    if (isInline) return this.#receive(call);
+    this.#invite(call);
+    return undefined;
   }
 
   /** Returns undefined after it has refused the call. */
@@ -172,15 +174,19 @@ export class ServerSession {
     }
   }
 
-  async #invite(call: Call): Promise<void> {
+  async #inviteLater(call: Call): Promise<void> {
     try {
       await this.#reserve(call, call.requestBytes);
       call.abort.signal.throwIfAborted();
-      call.state = 'invited';
-      this.#control.send({ kind: frameKinds.invite, id: call.id });
+      this.#invite(call);
     } catch (error) {
       this.#fail(call, error);
     }
+  }
+
+  #invite(call: Call): void {
+    call.state = 'invited';
+    this.#control.send({ kind: frameKinds.invite, id: call.id });
   }
 
   async #reserve(call: Call, bytes: number): Promise<void> {
