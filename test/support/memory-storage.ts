@@ -24,6 +24,7 @@ import { newConfirmationLimit } from '../../src/store/object/content/write-sessi
 import { defaultObjectLimits, type ObjectContext, type ObjectLimits } from '../../src/store/object/context.ts';
 import { TeamLimiter } from '../../src/store/object/limits/team-limiter.ts';
 import { ReadAhead, type ReadAheadOptions } from '../../src/store/object/read-ahead/read-ahead.ts';
+import { RecentUploads } from '../../src/store/object/recent-uploads.ts';
 import { RunningWrites } from '../../src/store/object/running-writes.ts';
 import type { BucketOptions, ObjectStore } from '../../src/store/object/store.ts';
 import type { ReadContext } from '../../src/store/replica/cached-copies.ts';
@@ -139,6 +140,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
   const graceMs = options.graceMs ?? 2 * limits.requestDeadlineMs;
   const writes = new RunningWrites({ clock, unknownMs: graceMs });
   const context: ObjectContext = {
+    recentUploads: new RecentUploads(clock),
     kv: writes.track(kv),
     buckets: new BucketView(kv, clock),
     writes,

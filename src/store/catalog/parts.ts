@@ -19,6 +19,7 @@ import {
   partCodec,
   partKey,
   reloadUpload,
+  reopened,
   reopenPut,
   type UploadRecord,
   uploadCharge,
@@ -29,14 +30,18 @@ import { type PlacementGuard, resumeWrites, stillPlaced } from './versions.ts';
 
 type NewUpload = { readonly bucket: Stored<BucketRecord>; readonly upload: UploadRecord; readonly stamps: Stamps };
 
-/** Returns false if the bucket or its quota has changed since it was read. */
-export async function addUpload(kv: Kv, request: NewUpload, options: CallOptions = {}): Promise<boolean> {
+/** Returns undefined if the bucket or its quota has changed since it was read. */
+export async function addUpload(
+  kv: Kv,
+  request: NewUpload,
+  options: CallOptions = {},
+): Promise<Stored<UploadRecord> | undefined> {
   const { bucket, upload, stamps } = request;
-  if ((await resumeWrites(kv, bucket, stamps, options)) !== bucket) return false;
+  if ((await resumeWrites(kv, bucket, stamps, options)) !== bucket) return undefined;
   const usage = await planUsage(kv, bucket.record, { uploadBytes: uploadCharge(upload), stamps }, options);
-  const put = [{ key: uploadKey(bucket.record.id, upload.key, upload.id), value: uploadCodec.encode(upload) }];
-  const commit = { expect: [unchanged(bucket), ...usage.expect], put: [...put, ...usage.put] };
-  return (await kv.commit(commit, options)).committed;
+  const put = { key: uploadKey(bucket.record.id, upload.key, upload.id), value: uploadCodec.encode(upload) };
+  const commit = { expect: [unchanged(bucket), ...usage.expect], put: [put, ...usage.put] };
+  return (await kv.commit(commit, options)).committed ? { ...put, record: uploadCodec.decode(put.value) } : undefined;
 }
 
 export type UploadChange = {
@@ -52,13 +57,14 @@ export type PutPart = UploadChange & {
 
 /**
  * Records a part and replaces an earlier one with the same number. If the upload is being completed or aborted, the new
- * part reopens it, so that the other request must read the parts again.
+ * part reopens it, so that the other request must read the parts again. `request.upload` may be outdated. Resolves with
+ * the record of the upload as the commit has left it.
  */
 export async function putPart(
   kv: Kv,
   request: PutPart,
   options: CallOptions = {},
-): Promise<'committed' | 'layout-moved'> {
+): Promise<Stored<UploadRecord> | 'layout-moved'> {
   const { part, guard, stamps } = request;
   const epoch = stillPlaced(guard);
   let { bucket, upload } = request;
@@ -71,7 +77,7 @@ export async function putPart(
     const value = partCodec.encode({ ...part, isLogged: upload.record.isLogged });
     const put = [{ key: partKey(part.uploadId, part.number), value }, ...reopenPut(upload), ...usage.put];
     const result = await kv.commit({ expect, put }, options);
-    if (result.committed) return 'committed';
+    if (result.committed) return reopened(upload);
     if (result.failed === 0) return 'layout-moved';
     if (result.failed === 1) upload = await reloadUpload(kv, upload, options);
     if (result.failed === 2) bucket = await reloadBucket(kv, bucket, options);

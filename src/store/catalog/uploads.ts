@@ -193,10 +193,12 @@ export function markCompleting(
   upload: Stored<UploadRecord>,
   { reserveId, bucket, ...options }: MarkOptions = {},
 ): Promise<Stored<UploadRecord>> {
+  let attempts = 0;
   return transact(
     kv,
     async () => {
-      const now = await reloadUpload(kv, upload, options);
+      // The commit expects the record, so the first attempt need not read it again.
+      const now = attempts++ === 0 ? upload : await reloadUpload(kv, upload, options);
       const record = { ...now.record, isCompleting: true, ...(reserveId && { reservedId: reserveId(now.record) }) };
       const value = uploadCodec.encode(record);
       // Aborts are never refused, so repeating one must not fill the catalog's log with copies of the record.
@@ -212,11 +214,17 @@ export function markCompleting(
   );
 }
 
+/** Returns the record that the commit of a part must leave. That is the same object unless the upload is marked. */
+export function reopened(upload: Stored<UploadRecord>): Stored<UploadRecord> {
+  if (upload.record.isCompleting !== true) return upload;
+  const count = (upload.record.reopened ?? 0) + 1;
+  const record = { ...upload.record, isCompleting: undefined, reservedId: undefined, reopened: count };
+  return { key: upload.key, value: uploadCodec.encode(record), record };
+}
+
 /** Returns what the commit of a part must write besides the part. */
-export function reopenPut({ key, record }: Stored<UploadRecord>): Put[] {
-  if (record.isCompleting !== true) return [];
-  const reopened = (record.reopened ?? 0) + 1;
-  return [{ key, value: uploadCodec.encode({ ...record, isCompleting: undefined, reservedId: undefined, reopened }) }];
+export function reopenPut(upload: Stored<UploadRecord>): Put[] {
+  return upload.record.isCompleting === true ? [{ key: upload.key, value: reopened(upload).value }] : [];
 }
 
 /** Ends the uploads of a bucket that was deleted, by default all of them. */
@@ -288,10 +296,19 @@ export async function removeParts(
 ): Promise<void> {
   for (;;) {
     const limit = kv.limits.maxOpsPerCommit - expect.length;
-    const { entries } = await kv.range({ ...partsOf(upload), limit }, options);
+    const { entries, more } = await kv.range({ ...partsOf(upload), limit }, options);
     if (entries.length === 0) return;
-    if (!(await kv.commit({ expect, delete: entries.map(({ key }) => key) }, options)).committed) return;
+    const { committed } = await kv.commit({ expect, delete: entries.map(({ key }) => key) }, options);
+    if (!committed || !more) return;
   }
+}
+
+/** Works like `removeParts` without a read, for a caller that knows the numbers of all parts. */
+export async function removeNumberedParts(kv: Kv, upload: UploadId, numbers: readonly number[]): Promise<void> {
+  await commitEach(
+    kv,
+    numbers.map((number) => ({ delete: [partKey(upload, number)] })),
+  );
 }
 
 /**

@@ -8,7 +8,7 @@ import { startHash } from '../../base/hash/hash.ts';
 import type { ChecksumValue } from '../../contracts/s3/checksum.ts';
 import { lockLost } from '../catalog/app-locks.ts';
 import { findBucket } from '../catalog/buckets.ts';
-import { findCurrent } from '../catalog/find-version.ts';
+import { type Found, findReplaceable } from '../catalog/find-version.ts';
 import { type BucketRecord, tracksUsage } from '../catalog/records/bucket.ts';
 import {
   type Content,
@@ -49,7 +49,7 @@ import { newObjectInfo } from './info.ts';
 import { ListCosts } from './limits/list-costs.ts';
 import { checkPreconditions, newVersion, toCondition, tryCommitVersion, withSession } from './objects.ts';
 import type { CompletedPart, CompleteOptions, Completion, ObjectHeaders, ObjectInfo, UploadPath } from './store.ts';
-import { checkWriter, forgetParts, placedAs } from './uploads.ts';
+import { checkWriter, forgetUpload, placedAs } from './uploads.ts';
 
 /** A completion of this many parts needs little memory, and therefore no permit. */
 const fewParts = 100;
@@ -71,33 +71,47 @@ export async function completeUpload(
   for (let tries = 0; tries < maxAttempts; tries++) {
     const bucket = await findBucket(context.kv, path.bucket, options);
     const findResult = () => findEarlierResult(context, { path, bucket: bucket.record, request }, options);
+    const records = readRecords(context.kv, bucket.record, path, options);
+    // These reads share a call to the catalog with the next one. Their failure counts only if there is no result yet.
+    records.catch(() => undefined);
     const finished = await findResult();
     if (finished !== undefined) return finished;
-    const outcome = await tryCompletion(context, { path, bucket, completion, request }, options).catch(
+    const outcome = await tryCompletion(context, { records, bucket, completion, request }, options).catch(
       async (error: unknown) => {
         // If an equal request has just succeeded, the upload and its parts are gone, and its object fails conditions.
         const mayHaveLost = isCopysetError(error, 'not_found', 'precondition_failed', 'request.too_large', 'busy');
-        return (mayHaveLost ? await findResult() : undefined) ?? Promise.reject(error);
+        const info = mayHaveLost ? await findResult() : undefined;
+        return info === undefined ? Promise.reject(error) : { info, numbers: undefined };
       },
     );
     // An abort, a new part or another completion came first, so the upload must be read again.
     if (outcome === 'lost-race') continue;
-    await forgetParts(context, path);
-    return outcome;
+    await forgetUpload(context, path.id, outcome.numbers);
+    return outcome.info;
   }
   throw new CopysetError('conflict', `gave up after ${maxAttempts} races for upload ${path.id}`);
 }
 
-type Attempt = Pick<CompletionTask, 'bucket' | 'completion' | 'request'> & { readonly path: UploadPath };
+/** The commits of the completion expect both records, so neither is read again unless it has changed. */
+function readRecords(kv: Kv, bucket: BucketRecord, { key, id }: UploadPath, { signal }: CallOptions) {
+  return Promise.all([findUpload(kv, bucket, key, { signal, id }), findReplaceable(kv, bucket, key, { signal })]);
+}
+
+type Attempt = Pick<CompletionTask, 'bucket' | 'completion' | 'request'> & {
+  readonly records: ReturnType<typeof readRecords>;
+};
+
+/** `numbers` are those of all parts that the upload had, including the ones that the client has not listed. */
+type Outcome = { readonly info: ObjectInfo; readonly numbers: readonly number[] } | 'lost-race';
 
 async function tryCompletion(
   context: ObjectContext,
-  { path, bucket, completion, request }: Attempt,
+  { records, bucket, completion, request }: Attempt,
   options: CompleteOptions,
-): Promise<ObjectInfo | 'lost-race'> {
+): Promise<Outcome> {
   const { signal } = options;
   requireSiteOfUploads(bucket.record);
-  const open = await findUpload(context.kv, bucket.record, path.key, { signal, id: path.id });
+  const [open, found] = await records;
   checkWriter(open.record, options);
   const { fence } = open.record;
   // The home of a multi-primary bucket has moved, which ends all locks. The upload cannot follow it.
@@ -105,14 +119,16 @@ async function tryCompletion(
   const condition = toCondition(options.condition, fence);
   const { customerKey } = completion;
   if (customerKey !== undefined) await openUploadKey(context, open.record.encryption, { signal, customerKey });
-  const write = { key: path.key, condition, bytes: 0 };
+  const write = { key: open.record.key, condition, bytes: 0 };
   if (condition !== undefined) await checkPreconditions(context, bucket.record, write, options);
-  const reserveId = options.announce && (await planId(context, bucket.record, path.key, { signal }));
+  const reserveId = options.announce && (await planId(context, bucket.record, found, { signal }));
   const upload = await markCompleting(context.kv, open, { signal, reserveId, bucket: bucket.record });
-  return commitCompletion(context, { bucket, upload, completion, request }, options);
+  return commitCompletion(context, { bucket, upload, found, completion, request }, options);
 }
 
-/** Returns the stored parts that the client lists, and what the upload and all its parts count against a quota. */
+/**
+ * Returns the stored parts that the client lists, the numbers of all parts, and the upload's charge against a quota.
+ */
 async function chooseParts(
   { kv, limits }: ObjectContext,
   upload: UploadRecord,
@@ -122,9 +138,11 @@ async function chooseParts(
   if (named.length === 0) throw refusal('part_order', 'completing an upload needs at least one part');
   const byNumber = new Map<number, PartRecord | undefined>(named.map(({ number }) => [number, undefined]));
   let chargedBytes = uploadCharge(upload);
+  const numbers: number[] = [];
   for await (const { record } of scanRecords(kv, partCodec, partsOf(upload.id), { signal })) {
     if (steps.isPauseDue()) await steps.pause({ signal });
     chargedBytes += partCharge(record);
+    numbers.push(record.number);
     if (byNumber.has(record.number)) byNumber.set(record.number, record);
   }
   const chosen: PartRecord[] = [];
@@ -138,7 +156,7 @@ async function chooseParts(
   if (expectedBytes !== undefined && expectedBytes !== bytes) {
     throw refusal('upload_size', `the parts have ${bytes} bytes, not ${expectedBytes}`);
   }
-  return { parts: chosen, chargedBytes };
+  return { parts: chosen, numbers, chargedBytes };
 }
 
 function recordedPart({ number, etag, checksum }: CompletedPart, part: PartRecord | undefined): PartRecord {
@@ -169,9 +187,8 @@ function checksumText(checksum: ChecksumValue | undefined): string | undefined {
 }
 
 /** Returns the function that chooses the version id. It keeps the id of an earlier completion that may still run. */
-async function planId({ kv, stamps, limits }: ObjectContext, bucket: BucketRecord, key: string, options: CallOptions) {
-  const found = bucket.versioning === 'enabled' ? await findCurrent(kv, bucket, key, options) : undefined;
-  const target = { bucket, current: found?.current?.record };
+async function planId({ kv, stamps, limits }: ObjectContext, bucket: BucketRecord, found: Found, options: CallOptions) {
+  const target = { bucket, current: found.current?.record };
   const fresh = reserveId(stamps, target);
   // The upload's record keeps the id beyond a restart.
   if (fresh !== undefined) await stamps.reserve(kv, fresh.stamp, options);
@@ -215,18 +232,19 @@ async function wasSetAside(kv: Kv, bucket: BucketRecord, version: VersionRecord,
 type CompletionTask = {
   readonly bucket: Stored<BucketRecord>;
   readonly upload: Stored<UploadRecord>;
+  readonly found: Found;
   readonly completion: Completion;
   readonly request: Uint8Array;
 };
 
 async function commitCompletion(
   context: ObjectContext,
-  { bucket, upload, completion, request }: CompletionTask,
+  { bucket, upload, found, completion, request }: CompletionTask,
   options: CompleteOptions,
-): Promise<ObjectInfo | 'lost-race'> {
+): Promise<Outcome> {
   const { record } = upload;
   const inSteps = { signal: options.signal, steps: new Steps(context.clock) };
-  const { parts, chargedBytes } = await chooseParts(context, record, completion, inSteps);
+  const { parts, numbers, chargedBytes } = await chooseParts(context, record, completion, inSteps);
   const checksum = await checksumOfParts(record, parts, completion.checksum, inSteps);
   if (inSteps.steps.isPauseDue()) await inSteps.steps.pause(options);
   const etag = multipartEtag(parts.map((part) => part.etag));
@@ -261,6 +279,7 @@ async function commitCompletion(
         version,
         ...announced,
         condition,
+        found,
         endedUploadBytes: chargedBytes,
         expect: [unchanged(upload)],
         delete: [upload.key],
@@ -269,7 +288,8 @@ async function commitCompletion(
       };
       // A client that cancelled the commit would leave the parts behind, which then count against no quota.
       throwIfAborted(call.signal);
-      return tryCommitVersion(context, commit, {});
+      const info = await tryCommitVersion(context, commit, {});
+      return info === 'lost-race' ? info : { info, numbers };
     },
     options,
   );

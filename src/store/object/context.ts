@@ -23,6 +23,7 @@ import type { WritePace } from './limits/contract.ts';
 import type { ListPermits } from './limits/list-costs.ts';
 import type { TeamLimiter } from './limits/team-limiter.ts';
 import type { ReadAhead } from './read-ahead/read-ahead.ts';
+import type { RecentUploads } from './recent-uploads.ts';
 import type { RunningWrites } from './running-writes.ts';
 import type { BucketOptions } from './store.ts';
 
@@ -110,6 +111,8 @@ export type ObjectContext = {
   readonly skipsCaches?: boolean;
   /** The cache of manifest nodes. If this is undefined, every read fetches the manifest again. */
   readonly nodes?: ManifestNodes | undefined;
+  /** If this is undefined, every part reads the record of its upload. */
+  readonly recentUploads?: RecentUploads | undefined;
   /** Without them, only SSE-C encrypts objects. */
   readonly keys?: KeySources | undefined;
   /** The names of the webhooks to which buckets may send events. */

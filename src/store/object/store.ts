@@ -469,7 +469,10 @@ export type ObjectStore = AppLocks & {
     options?: CompleteOptions,
   ) => Promise<ObjectInfo>;
   readonly abortUpload: (upload: UploadPath, options?: CallOptions) => Promise<void>;
-  /** Returns the upload and its parts above `after`. With `orFinished`, an upload that was just completed counts. */
+  /**
+   * Returns the upload and its parts above `after`. With `orFinished`, which is for callers that want only its
+   * settings, an upload that was just completed counts, and one that was just aborted may count.
+   */
   readonly listParts: (
     upload: UploadPath,
     after: number,

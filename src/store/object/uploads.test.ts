@@ -1,3 +1,4 @@
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
@@ -5,10 +6,13 @@ import { steadyClock, systemClock } from '../../base/clock.ts';
 import { seededRandom } from '../../base/random.ts';
 import { dayMs } from '../../base/units.ts';
 import { type ChecksumKind, checksumBytes, type ObjectChecksum, startChecksum } from '../../contracts/s3/checksum.ts';
+import { keyPrefixes } from '../catalog/codec.ts';
 import { collectRecords } from '../catalog/stored.ts';
 import { allFinishedUploads, allParts, partCodec } from '../catalog/uploads.ts';
-import type { Kv } from '../kv/kv.ts';
+import { type Kv, withCommit } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
+import { createObjectStore } from './object-store.ts';
+import { RecentUploads, recentUploadMs } from './recent-uploads.ts';
 import type { Body, CompletedPart, PartInfo, UploadPath } from './store.ts';
 
 const noHeaders = { metadata: {} };
@@ -222,6 +226,87 @@ describe('a completion just before its commit', () => {
     old.push(await storage.store.putPart(path, 1, bodyOf(piece(1))));
     await expect(complete(path, old)).rejects.toMatchObject({ code: 'not_found', details: { what: 'part' } });
     await expect(storage.store.head('models', 'big')).rejects.toMatchObject({ details: { what: 'object' } });
+  });
+});
+
+describe('an upload that this node remembers', () => {
+  const isGone = { code: 'not_found', details: { what: 'upload' } };
+  const otherNode = () => createObjectStore({ ...storage.context, recentUploads: undefined });
+  const unwanted = (): Body => ({ ...bodyOf(piece(1)), seal: () => Promise.reject(new Error('the body was read')) });
+
+  test('costs two calls of the catalog for each part, and six for its beginning and its end', async () => {
+    const { kv } = storage.context;
+    let calls = 0;
+    let isCollecting = false;
+    // A node has the bucket in memory, and the reads of one iteration of the event loop share a call.
+    const read = async <T>(key: Uint8Array, answer: () => Promise<T>) => {
+      if (String.fromCharCode(key[0] ?? 0) === keyPrefixes.bucket) return answer();
+      if (!isCollecting) calls += 1;
+      isCollecting = true;
+      await nextIteration();
+      isCollecting = false;
+      return answer();
+    };
+    const counted: Kv = {
+      ...withCommit(kv, (commit) => {
+        calls += 1;
+        return kv.commit(commit);
+      }),
+      get: (key) => read(key, () => kv.get(key)),
+      range: (query) => read(query.from, () => kv.range(query)),
+    };
+    const store = createObjectStore({ ...storage.context, kv: counted });
+    const path = {
+      bucket: 'models',
+      key: 'big',
+      id: await store.createUpload('models', 'big', { headers: noHeaders }),
+    };
+    await store.listParts(path, 0, { limit: 0, orFinished: true });
+    expect(calls).toBe(1);
+    const parts: PartInfo[] = [];
+    for (const number of [1, 2, 3])
+      parts.push(await store.putPart(path, number, bodyOf(piece(number).subarray(0, 100))));
+    expect(calls).toBe(1 + 2 * 3);
+    await store.completeUpload(path, { parts: parts.slice(1, 2).map(named) });
+    expect(calls).toBe(6 + 2 * 3);
+    expect(await collectRecords(storage.kv, partCodec, allParts)).toEqual([]);
+  });
+
+  test.each(['aborted', 'completed'])('gets no part after another node has %s it', async (end) => {
+    const path = await begin();
+    const parts = [named(await storage.store.putPart(path, 1, bodyOf(piece(1))))];
+    await (end === 'aborted' ? otherNode().abortUpload(path) : otherNode().completeUpload(path, { parts }));
+    await expect(storage.store.putPart(path, 2, bodyOf(piece(2)))).rejects.toMatchObject(isGone);
+    await expect(storage.store.putPart(path, 2, unwanted())).rejects.toMatchObject(isGone);
+    expect(await collectRecords(storage.kv, partCodec, allParts)).toEqual([]);
+  });
+
+  test('is reopened by a part while another node completes it', async () => {
+    const paths: UploadPath[] = [];
+    storage = await storageWhere(({ store }) => store.putPart(paths[0] as UploadPath, 1, bodyOf(piece(2))));
+    const path = await begin();
+    paths.push(path);
+    const parts = [named(await storage.store.putPart(path, 1, bodyOf(piece(1))))];
+    await expect(otherNode().completeUpload(path, { parts })).rejects.toMatchObject({ details: { what: 'part' } });
+  });
+
+  test('refuses a part before its body once this node has ended it, or after a while', async () => {
+    let nowMs = 0;
+    const recentUploads = new RecentUploads({ ...systemClock, monotonicMs: () => nowMs });
+    storage = { ...storage, store: createObjectStore({ ...storage.context, recentUploads }) };
+    const [here, elsewhere] = [await begin(), await begin()];
+    await storage.store.abortUpload(here);
+    await expect(storage.store.putPart(here, 1, unwanted())).rejects.toMatchObject(isGone);
+    await otherNode().abortUpload(elsewhere);
+    nowMs = recentUploadMs + 1;
+    await expect(storage.store.putPart(elsewhere, 1, unwanted())).rejects.toMatchObject(isGone);
+  });
+
+  test('is not found under another key or in another bucket', async () => {
+    await storage.store.createBucket('other');
+    const path = await begin();
+    for (const wrong of [{ key: 'small' }, { bucket: 'other' }])
+      await expect(storage.store.putPart({ ...path, ...wrong }, 1, unwanted())).rejects.toMatchObject(isGone);
   });
 });
 

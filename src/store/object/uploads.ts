@@ -20,6 +20,7 @@ import {
   partCharge,
   partCodec,
   partKey,
+  removeNumberedParts,
   removeParts,
   type UploadRecord,
 } from '../catalog/uploads.ts';
@@ -32,6 +33,7 @@ import { chooseEncryption, openUploadKey, wrapContentKey } from './encryption/co
 import { type CustomerKey, encryptionInfo, hidesMd5 } from './encryption/encryption.ts';
 import { headersOf, partInfo, uploadInfo } from './info.ts';
 import { checkLock, withSession } from './objects.ts';
+import type { RecentUploads } from './recent-uploads.ts';
 import type { StandbyTransfer, WithStandby } from './standby-transfer.ts';
 import type {
   AnyBody,
@@ -79,7 +81,10 @@ export async function createUpload(
     const { id: bucketId, sites } = bucket.record;
     const isLogged = sites?.standby !== undefined || undefined;
     const record = { ...upload, startedAtMs, bucketId, classId: classOf(bucket.record), encryption, isLogged };
-    if (await addUpload(context.kv, { bucket, upload: record, stamps: context.stamps }, options)) return upload.id;
+    const added = await addUpload(context.kv, { bucket, upload: record, stamps: context.stamps }, options);
+    if (added === undefined) continue;
+    context.recentUploads?.remember(added);
+    return upload.id;
   }
   throw new CopysetError('conflict', `bucket ${path.bucket} changed ${maxAttempts} times during one request`);
 }
@@ -137,11 +142,26 @@ export async function recordPart(
   options: PartOptions & CustomerKey & WithStandby,
 ): Promise<PartInfo> {
   checkPartNumber(context, path.number);
-  const { bucket, upload } = await findOpenUpload(context, path, options);
+  try {
+    return await storePart(context, path, write, options);
+  } catch (error) {
+    // The upload may have ended, and its next part is then refused before the body.
+    context.recentUploads?.forget(path.id);
+    throw error;
+  }
+}
+
+async function storePart(
+  context: ObjectContext,
+  path: PartPath,
+  write: WritePart,
+  options: PartOptions & CustomerKey & WithStandby,
+): Promise<PartInfo> {
+  const { bucket, upload } = await findOpenUpload(context, path, options, context.recentUploads);
   checkWriter(upload.record, options);
   const key = await openUploadKey(context, upload.record.encryption, options);
   const toStandby = upload.record.isLogged === true ? options.toStandby : undefined;
-  return withSession(
+  return await withSession(
     context,
     placedAs(bucket.record, upload.record),
     async (session, call) => {
@@ -156,7 +176,11 @@ export async function recordPart(
       const { modifiedAtMs } = stamps.next();
       const part: PartRecord = { ...identity, bytes, etag, checksum, crc64, modifiedAtMs, ...content };
       const committing = { ...call, contents: [content] };
-      await session.commit((guard) => putPart(kv, { bucket, upload, stamps, part, guard }, call), committing);
+      const open = await session.commit(
+        (guard) => putPart(kv, { bucket, upload, stamps, part, guard }, call),
+        committing,
+      );
+      context.recentUploads?.remember(open);
       return { ...partInfo(part), encryption: encryptionInfo(upload.record.encryption) };
     },
     options,
@@ -186,28 +210,39 @@ function checkPartNumber(context: ObjectContext, number: number): void {
   });
 }
 
+/** Pass `recent` only if a commit will expect the upload's record, which may then be outdated. */
 export async function findOpenUpload(
   context: ObjectContext,
   path: UploadPath,
   options: CallOptions,
+  recent?: RecentUploads,
 ): Promise<OpenUpload> {
   const bucket = await findBucket(context.kv, path.bucket, options);
   requireSiteOfUploads(bucket.record);
-  return { bucket, upload: await findUpload(context.kv, bucket.record, path.key, { ...options, id: path.id }) };
+  const known = recent?.find(bucket.record, path);
+  return {
+    bucket,
+    upload: known ?? (await findUpload(context.kv, bucket.record, path.key, { ...options, id: path.id })),
+  };
 }
 
 export async function abortUpload(context: ObjectContext, path: UploadPath, options: CallOptions): Promise<void> {
   const open = await findOpenUpload(context, path, options);
   await removeUpload(context.kv, { ...open, stamps: context.stamps, check: requireSiteOfUploads }, options);
-  await forgetParts(context, path);
+  await forgetUpload(context, path.id);
 }
 
 /**
  * The upload has already ended, and its parts count against no quota, so the client cannot cancel this cleanup. If it
- * fails, the collector deletes the remaining parts.
+ * fails, the collector deletes the remaining parts. `numbers` saves a read if the caller knows all parts.
  */
-export async function forgetParts({ kv }: ObjectContext, { id }: UploadPath): Promise<void> {
-  await removeParts(kv, id).catch(throwIfBug);
+export async function forgetUpload(
+  { kv, recentUploads }: ObjectContext,
+  id: UploadId,
+  numbers?: readonly number[],
+): Promise<void> {
+  recentUploads?.forget(id);
+  await (numbers === undefined ? removeParts(kv, id) : removeNumberedParts(kv, id, numbers)).catch(throwIfBug);
 }
 
 export async function listUploadParts(
@@ -220,14 +255,17 @@ export async function listUploadParts(
   const bucket = (await findBucket(kv, path.bucket, options)).record;
   // A standby's copies of uploads may be outdated.
   if (isPassive(bucket)) requireSiteOfUploads(bucket);
-  const upload = await findUpload(kv, bucket, path.key, { ...options, id: path.id }).then(
-    ({ record }) => record,
-    async (error: unknown) => {
-      const isGone = orFinished === true && isCopysetError(error, 'not_found');
-      const finished = isGone ? (await findFinishedUpload(kv, path.id, options))?.upload : undefined;
-      return finished?.bucketId === bucket.id && finished.key === path.key ? finished : Promise.reject(error);
-    },
-  );
+  const recent = orFinished === true ? context.recentUploads?.find(bucket, path) : undefined;
+  const upload =
+    recent?.record ??
+    (await findUpload(kv, bucket, path.key, { ...options, id: path.id }).then(
+      ({ record }) => record,
+      async (error: unknown) => {
+        const isGone = orFinished === true && isCopysetError(error, 'not_found');
+        const finished = isGone ? (await findFinishedUpload(kv, path.id, options))?.upload : undefined;
+        return finished?.bucketId === bucket.id && finished.key === path.key ? finished : Promise.reject(error);
+      },
+    ));
   const expiration = bucket.lifecycle && uploadExpiration(bucket.lifecycle, upload);
   const parts = await listPartsAfter(kv, path.id, { after, limit }, options);
   return { upload: { ...uploadInfo(upload), expiration }, parts: parts.map(partInfo) };

@@ -24,6 +24,7 @@ import { defaultObjectLimits, type ObjectContext, type ObjectLimits } from '../o
 import { CatalogShares } from '../object/limits/catalog-shares.ts';
 import { TeamLimiter } from '../object/limits/team-limiter.ts';
 import { ReadAhead, type ReadAheadOptions } from '../object/read-ahead/read-ahead.ts';
+import { RecentUploads } from '../object/recent-uploads.ts';
 import { type RaiseBarrier, RunningWrites } from '../object/running-writes.ts';
 import type { BucketOptions } from '../object/store.ts';
 import { type ReadContext, VerifiedPlaces } from '../replica/cached-copies.ts';
@@ -173,6 +174,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     blockMemory,
     keys: options.keys,
     nodes: new ManifestNodes(),
+    recentUploads: new RecentUploads(clock),
     webhooks: options.webhooks,
     readAhead: readAhead && new ReadAhead({ clock, blocks, cache, memory, ...readAhead }),
     limits,

@@ -115,7 +115,7 @@ const createMultipartUpload = {
       encryption: newEncryption(headers),
     });
     const document = { Bucket: bucket, Key: key, UploadId: printUploadId(id, call.ownSite) };
-    const { upload } = await store.listParts({ bucket, key, id }, 0, { signal, limit: 0 });
+    const { upload } = await store.listParts({ bucket, key, id }, 0, { signal, limit: 0, orFinished: true });
     return xmlReply('InitiateMultipartUploadResult', document, {
       ...uploadChecksumHeaders(checksum),
       ...abortHeaders(upload),
