@@ -256,16 +256,15 @@ export async function listUploadParts(
   // A standby's copies of uploads may be outdated.
   if (isPassive(bucket)) requireSiteOfUploads(bucket);
   const recent = orFinished === true ? context.recentUploads?.find(bucket, path) : undefined;
-  const upload =
-    recent?.record ??
-    (await findUpload(kv, bucket, path.key, { ...options, id: path.id }).then(
-      ({ record }) => record,
-      async (error: unknown) => {
-        const isGone = orFinished === true && isCopysetError(error, 'not_found');
-        const finished = isGone ? (await findFinishedUpload(kv, path.id, options))?.upload : undefined;
-        return finished?.bucketId === bucket.id && finished.key === path.key ? finished : Promise.reject(error);
-      },
-    ));
+  let upload: UploadRecord;
+  try {
+    upload = (recent ?? (await findUpload(kv, bucket, path.key, { ...options, id: path.id }))).record;
+  } catch (error) {
+    const isGone = orFinished === true && isCopysetError(error, 'not_found');
+    const finished = isGone ? (await findFinishedUpload(kv, path.id, options))?.upload : undefined;
+    if (finished?.bucketId !== bucket.id || finished.key !== path.key) throw error;
+    upload = finished;
+  }
   const expiration = bucket.lifecycle && uploadExpiration(bucket.lifecycle, upload);
   const parts = await listPartsAfter(kv, path.id, { after, limit }, options);
   return { upload: { ...uploadInfo(upload), expiration }, parts: parts.map(partInfo) };

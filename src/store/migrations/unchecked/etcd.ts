@@ -18,6 +18,7 @@ import type { EtcdKvOptions } from '../../kv/etcd/etcd-kv.ts';
 import { KV } from '../../kv/etcd/generated/rpc_pb.js';
 import { isUnchecked, layoutReads } from '../../kv/etcd/layout.ts';
 import { transactionCall } from '../../kv/etcd/member.ts';
+import type { Transaction } from '../../kv/etcd/requests.ts';
 import { readSpace } from '../../kv/etcd/space.ts';
 import {
   boundaryEffects,
@@ -26,7 +27,6 @@ import {
   KeySpace,
   putOf,
   readOf,
-  type Transaction,
   unchangedSince,
 } from '../../kv/etcd/transaction.ts';
 import type { Entry, RangeQuery, RangeResult, Revision } from '../../kv/kv.ts';
