@@ -1,7 +1,7 @@
 /**
  * The caller's side of a session. The session lasts as long as its control connection, which stays in the main thread.
- * Block connections are opened when transfers need them. The loss of one says nothing about the callee, because a data
- * thread on either side may be dead or busy. So its transfers are repeated, in the end on the control connection.
+ * Block connections are open only while transfers need them. The loss of one says nothing about the callee, because a
+ * data thread on either side may be dead or busy. So its transfers are repeated, in the end on the control connection.
  *
  *   connecting -> (hello, welcome) -> ready -> (closing) -> ended
  */
@@ -67,12 +67,19 @@ type PendingCall = Omit<CallFields, 'via'> & {
 };
 
 /** A block connection, and the pending calls that may use it. */
-type Lane = { readonly connection: BlockConnection; readonly calls: Set<PendingCall> };
+type Lane = {
+  readonly connection: BlockConnection;
+  readonly calls: Set<PendingCall>;
+  /** Whether one of its calls has ended since the last look for idle connections. */
+  wasUsed: boolean;
+};
 
 /** A transfer that has lost this many block connections uses the control connection. */
 const maxLostConnections = 2;
 /** After a block connection has failed to open, no other is tried for this long. */
 const openAgainMs = 1000;
+/** A block connection is closed when it has had no call for this long, because its heartbeats cost CPU time. */
+export const idleConnectionMs = 10_000;
 
 const maxPendingCalls = 16_384;
 /** While this much waits to be sent, requests are only announced. The callee invites them when it catches up. */
@@ -88,6 +95,7 @@ export class ClientSession {
   readonly #calls = new Map<number, PendingCall>();
   readonly #stopHandshakeTimer: () => void;
   #state: 'connecting' | 'ready' | 'ended' = 'connecting';
+  #stopIdleTimer: (() => void) | undefined;
   #lastLane = 0;
   #mayOpenAtMs = Number.NEGATIVE_INFINITY;
   #lastId = 0;
@@ -163,6 +171,7 @@ export class ClientSession {
   close(error: CopysetError): void {
     this.#state = 'ended';
     this.#stopHandshakeTimer();
+    this.#stopIdleTimer?.();
     this.#control.close(error);
     for (const { connection } of this.#lanes.values()) connection.close(error);
     this.rejectAll(error);
@@ -224,9 +233,21 @@ export class ClientSession {
     const number = ++this.#lastLane;
     const onFrame = (head: BlockHead) => this.#onBlockFrame(number, head);
     const connection = new BlockConnection({ ...this.#options, onFrame, onClose: () => this.#onLaneLost(number) });
-    this.#lanes.set(number, { connection, calls: new Set() });
+    this.#lanes.set(number, { connection, calls: new Set(), wasUsed: false });
     this.#control.send({ kind: frameKinds.open, id: number });
+    this.#watchLanes();
     return number;
+  }
+
+  #watchLanes(): void {
+    this.#stopIdleTimer ??= this.#options.clock.timer(idleConnectionMs, () => {
+      this.#stopIdleTimer = undefined;
+      for (const lane of this.#lanes.values()) {
+        if (!lane.wasUsed && lane.calls.size === 0) lane.connection.close(new CopysetError('closed', 'it is idle'));
+        lane.wasUsed = false;
+      }
+      if (this.#lanes.size > 0) this.#watchLanes();
+    });
   }
 
   #onTicket({ id, fields }: FrameHead): void {
@@ -318,6 +339,7 @@ export class ClientSession {
     this.#calls.delete(id);
     const lane = this.#lanes.get(call.via);
     lane?.calls.delete(call);
+    if (lane !== undefined) lane.wasUsed = true;
     if (call.invited !== undefined) lane?.connection.withdraw(call.invited);
     call.removeListener();
     call.release();

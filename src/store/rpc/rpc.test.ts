@@ -10,6 +10,8 @@ import { BlockMemory, give } from '../../base/memory/block-memory.ts';
 import { libc } from '../../base/os/libc.ts';
 import { systemRandom } from '../../base/random.ts';
 import { MiB } from '../../base/units.ts';
+import { BlockThreads } from './blocks/block-threads.ts';
+import { idleConnectionMs } from './client-session.ts';
 import { connectRpc } from './connect.ts';
 import { maxInlineBytes } from './frames.ts';
 import { listenRpc } from './listen.ts';
@@ -195,6 +197,26 @@ test('a block connection opens however long its ticket waits on the control conn
   proceed();
   await echoed;
   expect(proxy.recorded.map((chunks) => totalBytes(chunks) > MiB)).toEqual([false, true]);
+});
+
+test('both sides close a block connection that has no calls, and the next transfer opens another', async () => {
+  const [clock, caller, callee] = [hurriedClock(), new BlockThreads(), new BlockThreads()];
+  const rpc = await start({}, { threads: callee });
+  const connection = rpc.connect({ clock, threads: caller });
+  const echo = () => connection.call('echo', [new Uint8Array(MiB)], asBlock);
+  const expectOpen = async (count: number) =>
+    await expect.poll(() => [caller.sockets.main, callee.sockets.main]).toEqual([count, count]);
+  const waited = wait.call(connection, undefined, asBlock);
+  await echo();
+  await expectOpen(2);
+  await clock.expiring(idleConnectionMs, expectOpen(1));
+  // If its connection had been closed, the waiting call would have been repeated.
+  expect(waiting).toHaveLength(1);
+  waiting[0]?.resolve(undefined);
+  await waited;
+  await clock.expiring(idleConnectionMs, expectOpen(0));
+  expect(await echo()).toHaveLength(MiB);
+  await expectOpen(1);
 });
 
 test('a listener that closes finishes running calls, refuses new ones, and gives up on hung ones', async () => {
