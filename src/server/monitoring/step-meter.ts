@@ -6,8 +6,15 @@ import { channel } from 'node:diagnostics_channel';
 import { systemClock } from '../../base/clock.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 
-/** A measurement can exceed the real step by this time. */
-const everyMs = 50;
+/**
+ * A measurement can exceed the real step by its pause. An idle thread is measured less often, because its wake-ups
+ * would cost more than all its work. A step that is shorter than that pause can then be missed.
+ */
+const pausesMs = { busy: 50, idle: 500 };
+/**
+ * The thread counts as idle after this many measurements in a row have found it using less than this share of a core.
+ */
+const idleness = { measurements: 10, share: 0.05 };
 const longStepSeconds = 1;
 
 /** Each new maximum is also published, in seconds, on the diagnostics channel `copyset.longest-step`. */
@@ -18,17 +25,25 @@ export function meterSteps(metrics: Metrics): Disposable {
   longSteps.add(0);
   let longestSeconds = 0;
   let usedSeconds = threadSeconds();
+  let measuredAtMs = systemClock.monotonicMs();
+  let quietMeasurements = 0;
+  const isIdle = () => quietMeasurements >= idleness.measurements;
   const measure = () => {
-    cancel = systemClock.timer(everyMs, measure);
-    const seconds = threadSeconds() - usedSeconds;
+    const [seconds, passedMs] = [threadSeconds() - usedSeconds, systemClock.monotonicMs() - measuredAtMs];
     usedSeconds += seconds;
+    measuredAtMs += passedMs;
+    // A long pause that ends in time may have held many short steps.
+    const isStep = !isIdle() || passedMs > pausesMs.idle + pausesMs.busy;
+    quietMeasurements = 1000 * seconds < idleness.share * passedMs ? quietMeasurements + 1 : 0;
+    cancel = systemClock.timer(isIdle() ? pausesMs.idle : pausesMs.busy, measure);
+    if (!isStep) return;
     if (seconds > longStepSeconds) longSteps.add();
     if (seconds <= longestSeconds) return;
     longestSeconds = seconds;
     longest.set(seconds);
     channel('copyset.longest-step').publish(seconds);
   };
-  let cancel = systemClock.timer(everyMs, measure);
+  let cancel = systemClock.timer(pausesMs.busy, measure);
   return { [Symbol.dispose]: () => cancel() };
 }
 
