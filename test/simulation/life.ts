@@ -261,7 +261,7 @@ export class Life {
   #startBackgroundJobs(): void {
     const { machine, clock, kv, storage, log, jobs } = this.#ground;
     const runner = new JobRunner({ clock, log });
-    const background = (name: string, pauseMs: number, round: (signal: AbortSignal) => Promise<void>) =>
+    const background = (name: string, pauseMs: number, round: (signal: AbortSignal) => Promise<unknown>) =>
       runner.every(name, { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true }, ({ signal }) =>
         round(signal),
       );

@@ -114,7 +114,13 @@ export class MemorySite implements AsyncDisposable {
         findAddresses,
         ...alone,
       },
-      { methods: [], blockMethods: [], refresh: async () => false, findCaller: () => undefined },
+      {
+        methods: [],
+        blockMethods: [],
+        refresh: async () => false,
+        mayHaveAny: async () => false,
+        findCaller: () => undefined,
+      },
       {
         lossesWithout: async () => [],
         survey: async () => ({ answering: new Set(), buckets: [] }),

@@ -4,7 +4,7 @@ import { CopysetError } from '../errors.ts';
 import { createLog } from '../observe/log.ts';
 import { dayMs, hourMs } from '../units.ts';
 import { Jobs } from './jobs.ts';
-import { type JobRules, JobRunner, type Round } from './runner.ts';
+import { type JobRules, JobRunner, Rest, type Round } from './runner.ts';
 
 const minuteMs = 60_000;
 const fail = () => Promise.reject(new CopysetError('disk.io', 'bad luck'));
@@ -156,4 +156,66 @@ test('an endless round that fails once an hour is not reported, and resumes afte
   await pass(2.5 * hourMs);
   expect(root.failing()).toEqual([]);
   expect(pauses()).toEqual([hourMs + 1_000, hourMs + 1_000]);
+});
+
+test('a resting job has no round until its condition ends or fails, it is woken, or a minute has passed', async () => {
+  const { start, pass } = setUp();
+  let answer = () => Promise.resolve(true);
+  const once = (next: typeof answer) => {
+    const usual = answer;
+    answer = () => {
+      answer = usual;
+      return next();
+    };
+  };
+  const { job, beganAtMs } = start({}, async () => new Rest(() => answer()));
+  await pass(10_500);
+  once(() => Promise.resolve(false));
+  await pass(5_000);
+  once(fail);
+  await pass(5_000);
+  job.wake();
+  await pass(70_000);
+  expect(beganAtMs).toEqual([0, 11_000, 16_000, 20_500, 81_000]);
+});
+
+test('a rest without a condition ends when the job is woken, even during the round that begins it', async () => {
+  const { clock, start, pass } = setUp();
+  const { job, beganAtMs } = start({ pauseMs: 100 }, () => clock.sleep(10).then(() => new Rest()));
+  await pass(5);
+  job.wake();
+  await pass(4_995);
+  job.wake();
+  await pass(100);
+  expect(beganAtMs).toEqual([0, 10, 5_000]);
+});
+
+test('a job that becomes the work of this node again does not continue its rest', async () => {
+  const { node, start, pass } = setUp();
+  const { beganAtMs } = start({ on: 'coordinator' }, async () => new Rest(async () => true));
+  await pass(2_500);
+  node.isCoordinator = false;
+  await pass(2_000);
+  node.isCoordinator = true;
+  await pass(2_000);
+  expect(beganAtMs).toEqual([0, 5_000]);
+});
+
+test('a resting job whose condition hangs is reported', async () => {
+  const { root, clock, start, pass } = setUp();
+  start({}, async () => new Rest((call) => clock.sleep(dayMs, call).then(() => true)));
+  await pass(hourMs);
+  expect(root.failing()).toMatchObject([{ code: 'stalled' }]);
+  await root.stop();
+});
+
+test('jobs get in step by pauses that are at most a tenth shorter, and never longer', async () => {
+  const { clock, start, pass } = setUp();
+  const first = start({}, () => clock.sleep(20));
+  await pass(730);
+  const second = start({ pauseMs: 2_000 }, () => clock.sleep(20));
+  await pass(10_000);
+  expect(first.beganAtMs).toContain(second.beganAtMs.at(-1));
+  expect(new Set(first.pauses())).toEqual(new Set([1_000]));
+  expect(second.pauses()).toEqual([1_820, 1_820, 1_820, 1_820, 1_990]);
 });

@@ -1,12 +1,15 @@
 /**
  * Runs the background jobs of a process. A job repeats a *round*, with a pause in between, until it is stopped. The
  * runner skips the rounds that must not run here or now, pauses longer after each failure, and knows which jobs keep
- * failing or make no progress. So a round throws its errors instead of logging them.
+ * failing or make no progress. So a round throws its errors instead of logging them. A round that finds nothing to do
+ * can end with a `Rest`.
  */
+import type { CallOptions } from '../async/abort.ts';
 import type { Clock } from '../clock.ts';
 import { CopysetError, type ErrorCode, throwIfBug, toCopysetError } from '../errors.ts';
 import type { Log } from '../observe/log.ts';
 import { withoutPasswords } from '../text/without-passwords.ts';
+import { Ticks } from './ticks.ts';
 
 export type JobRules = {
   /** The coordinator can change during a round, so its jobs must be safe to run twice. */
@@ -41,8 +44,24 @@ export type RoundControl = {
 
 export type Round = (call: { readonly signal: AbortSignal }, control: RoundControl) => Promise<unknown>;
 
+/**
+ * A job whose round returns this has no further round until something changes, until it is woken, or for a minute.
+ *
+ * After each pause, the runner asks `lasts` whether the reason for the rest still holds. It tests a state and not an
+ * event, so no change can be missed, and work begins as early as without a rest. It should make only small reads, and
+ * all at once, so that the resting jobs share one call of the catalog. If it rejects, a round follows. Without `lasts`,
+ * whoever causes work must wake the job.
+ */
+export class Rest {
+  readonly lasts: ((call: CallOptions) => Promise<boolean>) | undefined;
+
+  constructor(lasts?: Rest['lasts']) {
+    this.lasts = lasts;
+  }
+}
+
 export type BackgroundJob = AsyncDisposable & {
-  /** Ends the pause, even after a failure. If a round is running, the next one follows it at once. */
+  /** Ends the pause or the rest, even after a failure. If a round is running, the next one follows it at once. */
   wake(): void;
   /** Aborts the round and waits for it. */
   stop(): Promise<void>;
@@ -71,6 +90,8 @@ const maxDefaultRetryMs = 60_000;
 const backoff = { share: 0.1, maxMs: 30_000 };
 /** Only costly failures justify a long pause, because the warning and the work both wait for the next attempt. */
 const pausePerFailedTime = 9;
+/** This limits the harm of a rest whose condition overlooks a reason for work. */
+const maxRestMs = 60_000;
 const maxReasonLength = 500;
 
 export class JobRunner {
@@ -79,16 +100,19 @@ export class JobRunner {
   readonly #jobs = new Set<RunningJob>();
   #ancestors: readonly JobRunner[] = [];
   #subject: Subject = {};
+  #ticks: Ticks;
 
   /** Without `facts`, as in an edge or before the store is open, the runner accepts only jobs that always run. */
   constructor(options: RunnerOptions) {
     this.#options = options;
+    this.#ticks = new Ticks(options.clock);
   }
 
   /** Returns a runner for jobs that stop together. This runner reports them too, and stops those that are left. */
   group({ subject, ...options }: { readonly subject?: Subject; readonly facts?: NodeFacts } = {}): JobRunner {
     const group = new JobRunner({ ...this.#options, ...options });
     group.#ancestors = [...this.#ancestors, this];
+    group.#ticks = this.#ticks;
     group.#subject = { ...this.#subject, ...subject };
     return group;
   }
@@ -97,7 +121,7 @@ export class JobRunner {
   every(name: string, rules: JobRules, round: Round): BackgroundJob {
     const { clock, log } = this.#options;
     const mayRun = this.#conditionOf(name, rules);
-    const job = new RunningJob({ name, subject: this.#subject, rules, round, mayRun, clock, log });
+    const job = new RunningJob({ name, subject: this.#subject, rules, round, mayRun, clock, log, ticks: this.#ticks });
     for (const runner of [...this.#ancestors, this]) {
       runner.#jobs.add(job);
       void job.ended.then(() => runner.#jobs.delete(job));
@@ -132,6 +156,7 @@ type JobDependencies = Pick<RunnerOptions, 'clock' | 'log'> & {
   readonly rules: JobRules;
   readonly round: Round;
   readonly mayRun: () => boolean;
+  readonly ticks: Ticks;
 };
 
 /** An unbroken series of failed rounds. `error` and `tookMs` describe the last one. */
@@ -147,7 +172,10 @@ class RunningJob implements BackgroundJob {
   readonly ended: Promise<void>;
   readonly #deps: JobDependencies;
   readonly #stop = new AbortController();
-  #alarm = new AbortController();
+  /** Whether `wake` was called since the last round began. */
+  #isWoken = false;
+  #endPause: (() => void) | undefined;
+  #rest: (Rest & { readonly untilMs: number }) | undefined;
   #round: { readonly beganAtMs: number; advancedAtMs: number } | undefined;
   #failures: Failures | undefined;
 
@@ -157,7 +185,8 @@ class RunningJob implements BackgroundJob {
   }
 
   wake(): void {
-    this.#alarm.abort();
+    this.#isWoken = true;
+    this.#endPause?.();
   }
 
   async stop(): Promise<void> {
@@ -202,12 +231,16 @@ class RunningJob implements BackgroundJob {
     const control = { mayContinue: mayRun, noteProgress: () => this.#noteProgress() };
     if (rules.firstPauseMs !== undefined) await this.#pause(rules.firstPauseMs);
     while (!signal.aborted) {
-      if (this.#alarm.signal.aborted) this.#alarm = new AbortController();
       const beganAtMs = clock.monotonicMs();
+      const rest = this.#isWoken || beganAtMs >= (this.#rest?.untilMs ?? 0) ? undefined : this.#rest;
+      this.#isWoken = false;
+      this.#rest = undefined;
       this.#round = { beganAtMs, advancedAtMs: beganAtMs };
       try {
-        if (mayRun()) await round({ signal }, control);
-        else rules.onPause?.();
+        if (rest?.lasts !== undefined && mayRun() && (await rest.lasts({ signal }).catch(throwIfBug)))
+          this.#rest = rest;
+        else if (!mayRun()) rules.onPause?.();
+        else if (!signal.aborted) this.#noteResult(await round({ signal }, control));
         this.#failures = undefined;
       } catch (error) {
         if (!signal.aborted) this.#noteFailure(error, beganAtMs);
@@ -215,6 +248,10 @@ class RunningJob implements BackgroundJob {
       this.#round = undefined;
       await this.#pause(this.#nextPauseMs());
     }
+  }
+
+  #noteResult(result: unknown): void {
+    if (result instanceof Rest) this.#rest = { ...result, untilMs: this.#deps.clock.monotonicMs() + maxRestMs };
   }
 
   #noteProgress(): void {
@@ -239,6 +276,7 @@ class RunningJob implements BackgroundJob {
   #nextPauseMs(): number {
     const { pauseMs, retryMs, isUrgent } = this.#deps.rules;
     const usualMs = typeof pauseMs === 'number' ? pauseMs : pauseMs();
+    if (this.#rest !== undefined && this.#rest.lasts === undefined) return Math.max(usualMs, maxRestMs);
     if (this.#failures === undefined) return usualMs;
     const firstMs = retryMs ?? Math.min(usualMs, maxDefaultRetryMs);
     if (isUrgent === true) return firstMs;
@@ -249,8 +287,13 @@ class RunningJob implements BackgroundJob {
     return Math.max(firstMs + extraMs, Math.min(limitMs, firstMs + Math.floor(failedForMs)));
   }
 
-  /** The sleep rejects when the job is woken or stopped. */
-  #pause(ms: number): Promise<void> {
-    return this.#deps.clock.sleep(ms, { signal: this.#alarm.signal }).catch(throwIfBug);
+  async #pause(ms: number): Promise<void> {
+    if (this.#isWoken) return;
+    const { clock, ticks } = this.#deps;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#endPause = resolve;
+    const cancel = (this.#failures === undefined ? ticks : clock).timer(ms, resolve);
+    await promise;
+    cancel();
   }
 }

@@ -9,7 +9,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { Address } from '../../base/config/value.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import type { BackgroundJob, JobRunner } from '../../base/jobs/runner.ts';
+import { type BackgroundJob, type JobRunner, Rest } from '../../base/jobs/runner.ts';
 import { isWildcard, ownHost } from '../../base/net/own-address.ts';
 import { dayMs, GiB, hourMs, KiB, MiB } from '../../base/units.ts';
 import type { ConflictService } from '../../contracts/admin/conflict-service.ts';
@@ -487,21 +487,27 @@ function startJobs(deps: Dependencies, jobs: JobRunner): BackgroundJob {
   const trimmer = new BucketLogTrimmer(deps);
   const keptMonitor = new KeptVersionsMonitor(deps);
 
-  jobs.every('writer of the bucket logs', { ...urgent, pauseMs: logPauseMs, stalledAfterMs: hourMs }, async (call) => {
-    if (writer.hasListeners) await writer.catchUp(call);
+  const writing = { ...urgent, pauseMs: logPauseMs, stalledAfterMs: hourMs };
+  const job = jobs.every('writer of the bucket logs', writing, async (call) => {
+    if (writer.hasListeners) return void (await writer.catchUp(call));
+    writer.onNextListener(() => job.wake());
+    return new Rest();
   });
+  const hasLeftovers = () => state.mayHaveRecords && deps.isCoordinator();
+  const outsideGroup = new Rest(async (call) => !hasLeftovers() && (await deps.readGroup(call)) === undefined);
   const linking = jobs.every('links', { ...urgent, pauseMs: linksPauseMs, stalledAfterMs: hourMs }, async (call) => {
     const group = await deps.readGroup(call);
     await deps.exchange.run(group);
-    if (group === undefined && !state.mayHaveRecords) return;
+    if (group === undefined && !state.mayHaveRecords) return outsideGroup;
     const buckets = await context.buckets.where(isReplicated, call);
     const own = buckets.filter(({ sites }) => group?.self.name === sites.self);
     await deps.sets.run(group, own);
     await deps.links.run(group, own);
-    if (!deps.isCoordinator()) return;
+    if (!deps.isCoordinator()) return group === undefined ? outsideGroup : undefined;
     await followGroup(deps, buckets, call);
     if (group === undefined) await deleteLeftovers(context, call);
     state.mayHaveRecords = group !== undefined;
+    return undefined;
   });
   jobs.every('protection of buckets', { ...scanning, pauseMs: protectPauseMs }, async (call) => {
     const group = deps.exchange.isAlone ? undefined : await deps.readGroup(call);

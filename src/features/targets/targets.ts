@@ -5,7 +5,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { BackgroundJob, JobRules, JobRunner, Round } from '../../base/jobs/runner.ts';
+import type { BackgroundJob, JobRules, JobRunner, Rest, Round } from '../../base/jobs/runner.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
 import { type TargetService, type TargetStatus, targetIssues } from '../../contracts/admin/target-service.ts';
 import type { Report } from '../../store/admin/feature.ts';
@@ -24,6 +24,7 @@ import {
   collectRecords,
   deleteRange,
   readRecord,
+  restWhileEmpty,
   type Stored,
   scanRecords,
   transact,
@@ -144,7 +145,7 @@ export class Targets {
     return status;
   }
 
-  async #manage(options: CallOptions): Promise<void> {
+  async #manage(options: CallOptions): Promise<Rest | undefined> {
     const { kv, isCoordinator, whenCurrent } = this.#deps;
     await whenCurrent(options);
     const targets = isCoordinator() ? await collectRecords(kv, targetCodec, allTargets, options) : [];
@@ -170,6 +171,7 @@ export class Targets {
         this.#runner.group({ subject: { target: name } }).every('copying to a target', rules, round),
       );
     }
+    return targets.length === 0 && isCoordinator() ? restWhileEmpty(kv, allTargets) : undefined;
   }
 
   /** A target exists before its other records, and its id is never used again. So they are read in the other order. */

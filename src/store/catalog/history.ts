@@ -18,7 +18,7 @@ import {
   writerMarkKey,
 } from './records/history-mark.ts';
 import { allTrash } from './records/trash.ts';
-import { absent, asRead, readRecord, scanRecords, unchanged } from './stored.ts';
+import { absent, asRead, readRecord, readShortRange, scanRecords, unchanged } from './stored.ts';
 
 /**
  * Whether a copy of the catalog in another database gets this record.
@@ -98,7 +98,8 @@ export async function readMissingMarks(
   kv: Kv,
   options: CallOptions = {},
 ): Promise<{ readonly marks: readonly HistoryMark[]; readonly revision: Revision; readonly restarts: number }> {
-  const { entries, revision, restarts = 0 } = await kv.range({ ...allMissingMarks, limit: maxMissingMarks }, options);
+  const query = { ...allMissingMarks, limit: maxMissingMarks };
+  const { entries, revision, restarts = 0 } = await readShortRange(kv, query, options);
   return { marks: entries.map(({ value }) => markCodec.decode(value)), revision, restarts };
 }
 

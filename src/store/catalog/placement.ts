@@ -15,7 +15,16 @@ import {
   layoutKey,
 } from './records/layout-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec, volumeKey } from './records/volume-entry.ts';
-import { absent, asRead, maxAttempts, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
+import {
+  absent,
+  asRead,
+  maxAttempts,
+  readRecord,
+  readShortRange,
+  type Stored,
+  scanRecords,
+  unchanged,
+} from './stored.ts';
 
 /** An upper bound for the number of placement classes, which no store reaches. */
 const maxClasses = 100;
@@ -51,7 +60,7 @@ export async function readEpoch(kv: Kv, classId: number, options: CallOptions = 
 
 /** The placement classes that have a layout. */
 export async function readClasses(kv: Kv, options: CallOptions = {}): Promise<number[]> {
-  const { entries } = await kv.range({ ...allEpochs, limit: maxClasses }, options);
+  const { entries } = await readShortRange(kv, { ...allEpochs, limit: maxClasses }, options);
   return entries.map(({ key }) => classOfEpochKey(key));
 }
 

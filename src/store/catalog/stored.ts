@@ -14,8 +14,18 @@ import { equalBytes, successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { once } from '../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { Rest } from '../../base/jobs/runner.ts';
 import { runForTeam, serverTeam } from '../../base/teams/current-team.ts';
-import type { Commit, Entry, Expectation, Kv, Revision } from '../kv/kv.ts';
+import {
+  type Commit,
+  type Entry,
+  type Expectation,
+  type Kv,
+  type RangeQuery,
+  type RangeResult,
+  type Revision,
+  smallReadLimit,
+} from '../kv/kv.ts';
 import type { RecordCodec, RecordDecoder } from './codec.ts';
 
 /** A record with its exact bytes, which a commit can expect to be unchanged. */
@@ -51,6 +61,21 @@ export async function firstRecord<R>(
   const { entries } = await kv.range({ from, to, suffixBytes, limit: 1 }, options);
   const entry = entries[0];
   return entry && { key: entry.key, value: entry.value, revision: entry.revision, record: codec.decode(entry.value) };
+}
+
+/** Works like `kv.range`, for a range that is nearly always short. A small read shares its call with other reads. */
+export async function readShortRange(kv: Kv, query: RangeQuery, options: CallOptions = {}): Promise<RangeResult> {
+  const page = await kv.range({ ...query, limit: Math.min(query.limit, smallReadLimit) }, options);
+  return page.more && query.limit > smallReadLimit ? kv.range(query, options) : page;
+}
+
+export async function isEmptyRange(kv: Kv, range: KeyRange, options: CallOptions = {}): Promise<boolean> {
+  return (await kv.range({ ...range, limit: 1 }, options)).entries.length === 0;
+}
+
+/** Lets a job rest until any node puts a record into the range. */
+export function restWhileEmpty(kv: Kv, range: KeyRange): Rest {
+  return new Rest((call) => isEmptyRange(kv, range, call));
 }
 
 /**

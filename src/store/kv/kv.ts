@@ -126,9 +126,12 @@ export type RangeQuery = {
   readonly isUrgent?: boolean;
 };
 
+/** The highest limit of a small read. */
+export const smallReadLimit = 16;
+
 /** A large read never shares a call to the database with other reads. */
 export function isLargeRead({ limit }: Pick<RangeQuery, 'limit'>): boolean {
-  return limit > 16;
+  return limit > smallReadLimit;
 }
 
 export type RangeResult = {

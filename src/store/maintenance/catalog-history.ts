@@ -16,7 +16,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { type Clock, deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import type { BackgroundJob, JobRules, JobRunner } from '../../base/jobs/runner.ts';
+import { type BackgroundJob, type JobRules, type JobRunner, Rest } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Random } from '../../base/random.ts';
 import { newId } from '../../contracts/storage/ids.ts';
@@ -75,6 +75,8 @@ export class CatalogHistory implements HistoryGuard {
   #alarms = 0;
   /** The restarts of the database up to the last check. */
   #restarts = 0;
+  /** The newest mark of all processes, as the last round has read it. */
+  #newest: HistoryMark | undefined;
 
   /** Create this before the volumes are opened. */
   constructor(options: HistoryOptions) {
@@ -128,9 +130,13 @@ export class CatalogHistory implements HistoryGuard {
     const pauseMs = hasJournals ? pausesMs.journals : pausesMs.database;
     const rules: JobRules = { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true };
     this.#job = runner.every('catalog marks', rules, async (each) => {
+      const before = this.#newest;
       await this.round(each);
-      if (this.isOld) return;
+      if (this.isOld) return undefined;
       for (const { failure } of this.#volumes) if (failure !== undefined) throw failure;
+      // Only then was the check made on a catalog with this newest mark.
+      if (before === undefined || !isSameMark(before, this.#newest)) return undefined;
+      return new Rest((call) => this.#isUnchanged(before, call));
     });
   }
 
@@ -166,6 +172,7 @@ export class CatalogHistory implements HistoryGuard {
     // These volumes were verified before the newest mark is read, so that mark cannot be older than theirs.
     const verified = [...this.#volumes].filter(({ isVerified }) => isVerified);
     const newest = await readNewestMark(this.#kv, call);
+    this.#newest = newest;
     if (newest === undefined || !verified.some((each) => each.isBehind(newest))) return;
     // The database may have been replaced since the first check, and its newest mark would then erase the evidence.
     if ((await this.check(call)).length > 0) return;
@@ -202,16 +209,30 @@ export class CatalogHistory implements HistoryGuard {
     return this.#opened;
   }
 
+  /** A catalog that still has the same newest mark has all the marks that were found in it before. */
+  async #isUnchanged(checked: HistoryMark, call: CallOptions): Promise<boolean> {
+    const isSettled = (volume: VolumeMark) => volume.isVerified && !volume.isBehind(checked);
+    if (this.#isChanged || this.isOld || !this.#volumes.values().every(isSettled)) return false;
+    const floor = this.#floor;
+    const [recorded, newest] = await Promise.all([readMissingMarks(this.#kv, call), readNewestMark(this.#kv, call)]);
+    this.#compareRevision(recorded.revision, floor);
+    return recorded.marks.length === 0 && recorded.restarts === this.#restarts && isSameMark(checked, newest);
+  }
+
   async #check(call: CallOptions): Promise<readonly HistoryMark[]> {
     const [kv, floor] = [this.#kv, this.#floor];
     const volumes = [...this.#volumes].filter(({ isRead }) => isRead);
     const seen = newestOfEachWriter([this.#own, ...volumes.map(({ mark }) => mark)]);
-    const recorded = await readMissingMarks(kv, call);
+    const [recorded, isKnown] = await Promise.all([
+      readMissingMarks(kv, call),
+      Promise.all(seen.map((mark) => hasMark(kv, mark, call))),
+    ]);
     this.#restarts = recorded.restarts;
     this.#compareRevision(recorded.revision, floor);
     const unmarked = this.#unmarked;
     const found = unmarked === undefined ? [] : [unmarked];
-    for (const mark of seen) {
+    // These marks are read again, because an operator may have accepted them between the two reads.
+    for (const mark of seen.filter((_, at) => isKnown[at] !== true)) {
       const isRecorded = recorded.marks.some(({ writer, count }) => writer === mark.writer && count >= mark.count);
       if (!isRecorded && !(await hasMark(kv, mark, call))) found.push(mark);
     }
@@ -269,6 +290,10 @@ export class CatalogHistory implements HistoryGuard {
     const { writer, count } = previous ?? { writer: newId<string>(random), count: 0 };
     return { writer, count: count + 1, atMs: Math.floor(clock.wallMs()) };
   }
+}
+
+function isSameMark(left: HistoryMark, right: HistoryMark | undefined): boolean {
+  return left.writer === right?.writer && left.count === right.count;
 }
 
 function newestOfEachWriter(marks: readonly (HistoryMark | undefined)[]): HistoryMark[] {

@@ -6,7 +6,7 @@ import { counted } from '../../base/text/counted.ts';
 import { dayMs } from '../../base/units.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { allMoves, type MoveRecord, moveCodec } from '../catalog/records/move.ts';
-import { collectRecords, type Stored, scanRecords } from '../catalog/stored.ts';
+import { collectRecords, restWhileEmpty, type Stored, scanRecords } from '../catalog/stored.ts';
 import { type MoveProgress, type MoveResult, moveObjects } from '../object/move-objects.ts';
 import { Pacer } from '../replica/core/pacing.ts';
 import { type Storage, usersAreServed } from '../startup/storage.ts';
@@ -42,6 +42,7 @@ export function startMovers(storage: Storage, jobs: Jobs, runner: JobRunner): vo
       movers.delete(bucket);
       await mover.stop();
     }
+    return movers.size === 0 ? restWhileEmpty(storage.context.kv, allMoves) : undefined;
   });
 }
 

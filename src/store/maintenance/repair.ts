@@ -8,11 +8,13 @@ import { allDone } from '../../base/async/promises.ts';
 import { settlesWithin } from '../../base/clock.ts';
 import { type CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
+import { Rest } from '../../base/jobs/runner.ts';
 import { partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { repairMemory } from '../../contracts/storage/memory-needs.ts';
 import { classOf } from '../catalog/records/bucket.ts';
-import { allRepairs, scanRepairQueue } from '../catalog/repair-queue.ts';
+import { allRepairs } from '../catalog/repair-queue.ts';
+import { isEmptyRange } from '../catalog/stored.ts';
 import type { Revision } from '../kv/kv.ts';
 import { type ClassLayout, planOf } from '../layout/layout.ts';
 import { lackingVolumes } from '../replica/core/listed-block.ts';
@@ -94,10 +96,12 @@ export function isShort(layout: ClassLayout): boolean {
 }
 
 /** Whether any partition moves or any block is in the repair queue. */
-export async function hasWork(storage: Storage, signal: AbortSignal): Promise<boolean> {
-  const layouts = await storage.layouts.loadAll({ signal });
-  if (layouts.some(({ moving }) => moving.size > 0)) return true;
-  return (await scanRepairQueue(storage.repair.kv, { signal }).next()).done !== true;
+export async function hasWork(storage: Storage, signal: AbortSignal | undefined): Promise<boolean> {
+  const [layouts, isQueueEmpty] = await Promise.all([
+    storage.layouts.loadAll({ signal }),
+    isEmptyRange(storage.repair.kv, allRepairs, { signal }),
+  ]);
+  return !isQueueEmpty || layouts.some(({ moving }) => moving.size > 0);
 }
 
 /**
@@ -224,7 +228,7 @@ export async function repairRound(
   jobs: Jobs,
   signal: AbortSignal,
   share: RepairShare = {},
-): Promise<void> {
+): Promise<Rest | undefined> {
   const { repair } = storage;
   const call = { signal, isOwn: share.isOwn };
   await repair.spaceGuard.review({ signal });
@@ -236,21 +240,27 @@ export async function repairRound(
   else {
     const work = async (job: JobControl) => void (await repairAll(storage, job, share));
     await jobs.finished(jobs.start({ kind: 'repair', unit: 'blocks' }, work), { signal });
-    if (storage.repaired.blocks > repairedBefore) return;
+    if (storage.repaired.blocks > repairedBefore) return undefined;
   }
   const tookMs = repair.clock.monotonicMs() - startedMs;
   const isLong = (await timeForLongQueue(storage, startedMs, call)) > 0;
   const isWaiting = isIdle || repair.spaceGuard.shortages.length > 0;
-  if (!isLong && (!isWaiting || tookMs < rest.minMs)) return;
+  if (!isLong && (!isWaiting || tookMs < rest.minMs)) return isIdle ? restWithoutWork(storage) : undefined;
   const ms = Math.min(isLong ? rest.maxMsIfLong : rest.maxMs, rest.factor * tookMs);
   const endsWithin = async (pauseMs: number) => {
     if (describeState(storage) === stateBefore) await repair.clock.sleep(pauseMs, { signal });
     return describeState(storage) !== stateBefore;
   };
   await restUnlessUrgent(storage, { ms, revision, endsWithin }, call);
+  return undefined;
 }
 
-type Rest = {
+function restWithoutWork(storage: Storage): Rest {
+  const hasTrouble = () => storage.repair.spaceGuard.shortages.length > 0 || storage.unreadable.own.size > 0;
+  return new Rest(async ({ signal }) => !hasTrouble() && !(await hasWork(storage, signal)));
+}
+
+type Wait = {
   readonly ms: number;
   /** The revision before the queue was last read. */
   readonly revision: Revision;
@@ -261,7 +271,7 @@ type Rest = {
 const changesPerPage = 500;
 
 /** Follows the change log during a rest, in a tenth of the time. If the log cannot be read, the rest ends. */
-async function restUnlessUrgent({ repair }: Storage, { ms, revision, endsWithin }: Rest, call: QueueOptions) {
+async function restUnlessUrgent({ repair }: Storage, { ms, revision, endsWithin }: Wait, call: QueueOptions) {
   const { kv, clock } = repair;
   const untilMs = clock.monotonicMs() + ms;
   let [after, pauseMs] = [revision, rest.minMs];

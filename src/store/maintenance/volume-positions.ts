@@ -91,6 +91,8 @@ const recordsPerCommit = 50;
 
 /** An incomplete check against the catalog is repeated only after this time, because it reads all records. */
 const catalogCheckPauseMs = 10 * 60_000;
+/** In a site, heartbeats keep raising the revision. While the volumes do not change, it is recorded only this often. */
+const idleRecordPauseMs = 60_000;
 /** `inBackground` keeps a comparison of partitions from being taken for this job. */
 const catalogSearch = { kind: 'compare', unit: 'records', inBackground: true } as const;
 
@@ -113,6 +115,8 @@ export class VolumePositions {
   #recordedAt: Revision = 0;
   /** The fingerprints that were recorded then. Deleting a copy changes one without a commit. */
   #recordedFingerprints = '';
+  /** The state of the volumes before the last recording of a round, and until when that recording is enough. */
+  #idle = { state: '', untilMs: 0 };
   /** For each open volume, the number of its losses for which a comparison was scheduled. */
   readonly #handledLosses = new WeakMap<VolumeContents, number>();
   /** Whether the journals were compared with their recorded revisions. That happens only at startup. */
@@ -213,8 +217,19 @@ export class VolumePositions {
     for (const volume of this.#withNewLosses()) await this.#handleLoss(volume, { signal });
     await this.#checkRecent({ signal });
     await this.#compare({ signal });
-    await this.record({ signal });
+    await this.#recordUnlessIdle({ signal });
     await this.#checkAgainstCatalog({ signal });
+  }
+
+  async #recordUnlessIdle(options: CallOptions): Promise<void> {
+    const { registry, layouts, repair } = this.#options.storage;
+    const volumes = registry.local().map(({ id, position, contents }) => [id, position, contents?.summary()]);
+    const state = JSON.stringify([volumes, layouts.allCached().map(({ epoch }) => epoch)]);
+    const nowMs = repair.clock.monotonicMs();
+    const isIdle = state === this.#idle.state && nowMs < this.#idle.untilMs && this.#recordedAt !== 0;
+    if (isIdle && this.#options.duties?.waitForOtherWriters !== undefined) return;
+    await this.record(options);
+    this.#idle = { state, untilMs: nowMs + idleRecordPauseMs };
   }
 
   /**

@@ -3,6 +3,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { once } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
+import type { Rest } from '../../base/jobs/runner.ts';
 import { runUrgently } from '../../base/teams/current-team.ts';
 import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
 import { checkKey } from '../../contracts/s3/names.ts';
@@ -11,7 +12,7 @@ import { BucketView } from '../catalog/bucket-view.ts';
 import { type AppLockRecord, allAppLocks, appLockCodec } from '../catalog/records/app-lock.ts';
 import { storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { isStandby } from '../catalog/replicated.ts';
-import { readRecord, type Scanned, scanRecords } from '../catalog/stored.ts';
+import { readRecord, restWhileEmpty, type Scanned, scanRecords } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { AppLocks, LockInfo, NewLock } from './app-lock-contract.ts';
 import type { ObjectContext } from './context.ts';
@@ -78,9 +79,9 @@ export class LockExpiry {
     this.#clock = clock;
   }
 
-  async round(options: CallOptions = {}): Promise<void> {
+  async round(options: CallOptions = {}): Promise<Rest | undefined> {
     this.#roundsSinceScan += 1;
-    if (this.#roundsSinceScan * locksPerRound < this.#seenAtMs.size) return;
+    if (this.#roundsSinceScan * locksPerRound < this.#seenAtMs.size) return undefined;
     this.#roundsSinceScan = 0;
     const seenAtMs = new Map<string, number>();
     const expired: Scanned<AppLockRecord>[] = [];
@@ -99,5 +100,6 @@ export class LockExpiry {
     this.#seenAtMs = seenAtMs;
     for (let at = 0; at < expired.length; at += locksPerCommit)
       await expireLocks(this.#kv, expired.slice(at, at + locksPerCommit), options);
+    return seenAtMs.size === 0 ? restWhileEmpty(this.#kv, allAppLocks) : undefined;
   }
 }

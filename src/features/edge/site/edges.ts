@@ -28,6 +28,7 @@ import {
   asRead,
   collectRecords,
   deleteRange,
+  isEmptyRange,
   readRecord,
   type Stored,
   scanRecords,
@@ -112,6 +113,10 @@ export class Edges implements OtherCallers, Upstream {
     this.#names = new Map(edges.map(({ id, name }) => [id, name]));
     await this.#dropFormerMembers(edges, options).catch(throwIfBug);
     return edges.length > 0;
+  }
+
+  async mayHaveAny(options: CallOptions): Promise<boolean> {
+    return !(await isEmptyRange(this.deps.context.kv, allEdges, options));
   }
 
   /** Deletes the members of the edges that were removed or taken over, also before this process started. */

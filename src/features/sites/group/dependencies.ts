@@ -33,6 +33,8 @@ export type OtherCallers = {
   readonly blockMethods: readonly BlockMethod[];
   /** Reads these callers from the catalog, and resolves with whether there are any. */
   refresh(options: CallOptions): Promise<boolean>;
+  /** Makes one small read. If it resolves with false, so would `refresh`. */
+  mayHaveAny(options: CallOptions): Promise<boolean>;
   findCaller(identity: string): Caller | undefined;
 };
 

@@ -7,7 +7,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
 import { type CopysetError, toCopysetError, unlessNotFound } from '../../../base/errors.ts';
-import type { BackgroundJob } from '../../../base/jobs/runner.ts';
+import { type BackgroundJob, Rest } from '../../../base/jobs/runner.ts';
 import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../../../contracts/admin/group-service.ts';
 import { throwIfUnconfirmed } from '../../../contracts/admin/unconfirmed-sites.ts';
 import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
@@ -366,13 +366,21 @@ export class Group {
     return status;
   }
 
-  async #round(options: CallOptions): Promise<void> {
+  async #round(options: CallOptions): Promise<Rest | undefined> {
     await this.#locked(() => this.#followRecord(options), options);
     this.#greetings.followRole();
     const isDue = this.#rounds++ % roundsPerIdleGreeting === 0 || this.#records.deps.isCoordinator();
     const group = this.#records.latest?.group;
     // A site that does not answer must not delay the greetings of the others.
     for (const site of group && isDue ? peersOf(group) : []) void this.#greetings.greet(site);
+    return group === undefined ? new Rest((call) => this.#isUnused(call)) : undefined;
+  }
+
+  async #isUnused(options: CallOptions): Promise<boolean> {
+    this.#greetings.followRole();
+    if (this.#listener.isOpen || this.#failure !== undefined) return false;
+    const [group, hasOthers] = await Promise.all([this.#records.read(options), this.#others.mayHaveAny(options)]);
+    return group === undefined && !hasOthers;
   }
 
   async #greetAll(options: CallOptions): Promise<void> {

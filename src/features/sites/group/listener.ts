@@ -34,6 +34,10 @@ export class SiteListener {
     return address;
   }
 
+  get isOpen(): boolean {
+    return this.#open !== undefined;
+  }
+
   async close(): Promise<void> {
     using _ = await this.#lock.acquire();
     const listening = this.#open?.listening;

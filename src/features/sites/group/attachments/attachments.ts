@@ -14,7 +14,7 @@ import { present } from '../../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../../base/async/abort.ts';
 import { deadline, settlesWithin } from '../../../../base/clock.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../../base/errors.ts';
-import type { BackgroundJob, Round } from '../../../../base/jobs/runner.ts';
+import { type BackgroundJob, Rest, type Round } from '../../../../base/jobs/runner.ts';
 import { newId } from '../../../../contracts/storage/ids.ts';
 import { type AttachmentRecord, maxEdges, type TargetChecks } from '../../../../store/catalog/records/attachment.ts';
 import { bucketCodec, bucketKey } from '../../../../store/catalog/records/bucket.ts';
@@ -86,14 +86,16 @@ export class Attachments {
 
   start(): void {
     const { clock, runner, isCoordinator } = this.#deps;
+    const isOutsideGroup = async (call: CallOptions) => (await this.#records.readGroup(call)) === undefined;
     let isFirst = true;
     const round: Round = async ({ signal }) => {
       if (isFirst) {
         // Every node asks once, because it may serve edges before the coordinator has done so.
         isFirst = false;
-        const exchanged = this.#round({ signal }).then((exchanges) => Promise.all(exchanges));
+        const exchanged = this.#round({ signal }).then((exchanges = []) => Promise.all(exchanges));
         await settlesWithin(exchanged, startWaitMs, { clock, signal }).finally(this.#started.resolve);
-      } else if (isCoordinator()) void (await this.#round({ signal }));
+      } else if (isCoordinator() && (await this.#round({ signal })) === undefined) return new Rest(isOutsideGroup);
+      return undefined;
     };
     this.#job = runner.every(
       'targets and edges of the group',
@@ -263,10 +265,13 @@ export class Attachments {
     }
   }
 
-  /** Resolves with the exchanges that it has begun. A site that does not answer must not delay the others. */
-  async #round(options: CallOptions): Promise<Promise<void>[]> {
+  /**
+   * Resolves with the exchanges that it has begun, because a site that does not answer must not delay the others.
+   * Outside a group, it resolves with undefined.
+   */
+  async #round(options: CallOptions): Promise<Promise<void>[] | undefined> {
     const group = await this.#records.readGroup(options);
-    if (group === undefined) return await this.#records.forgetAll(options).then(() => []);
+    if (group === undefined) return void (await this.#records.forgetAll(options));
     const exchanges = peersOf(group).map(({ name }) => {
       const running = this.#exchanges.get(name) ?? this.#exchange(name).finally(() => this.#exchanges.delete(name));
       this.#exchanges.set(name, running);

@@ -82,6 +82,7 @@ export class LogWriter {
   /** The run that has not begun yet. Callers share only this run, because a run in progress may miss their commits. */
   #next: Promise<Coverage | undefined> | undefined;
   readonly #listeners = new Map<() => void, BucketId>();
+  #onNextListener: (() => void) | undefined;
 
   constructor(options: LogWriterOptions) {
     this.#options = options;
@@ -127,7 +128,14 @@ export class LogWriter {
   /** Calls `listener` whenever the bucket's log may have grown, until the result is disposed. */
   listen(bucket: BucketId, listener: () => void): Disposable {
     this.#listeners.set(listener, bucket);
+    this.#onNextListener?.();
+    this.#onNextListener = undefined;
     return { [Symbol.dispose]: () => void this.#listeners.delete(listener) };
+  }
+
+  /** Calls `act` once, at the next call of `listen`. It replaces an earlier function. */
+  onNextListener(act: () => void): void {
+    this.#onNextListener = act;
   }
 
   get hasListeners(): boolean {
