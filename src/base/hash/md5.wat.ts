@@ -61,7 +61,8 @@ const vectors: Arithmetic = {
     return `(i32x4.add ${sum} (v128.xor (v128.or (v128.not ${d}) ${b}) ${c}))`;
   },
   rotate: (value, bits) =>
-    `(v128.or (i32x4.shl (local.tee $x0 ${value}) (i32.const ${bits})) (i32x4.shr_u ${get('x0')} (i32.const ${32 - bits})))`,
+    `(v128.or (i32x4.shl (local.tee $x0 ${value}) (i32.const ${bits}))
+      (i32x4.shr_u ${get('x0')} (i32.const ${32 - bits})))`,
 };
 
 const wordOf = (group: number, word: number) => `offset=${wordsAt + (group * 16 + word) * 16} (i32.const 0)`;
@@ -69,7 +70,8 @@ const wordOf = (group: number, word: number) => `offset=${wordsAt + (group * 16 
 /** Turns four words of each of four lanes into four vectors, each with the same word of all lanes. */
 function transpose(group: number, quarter: number): string {
   const pick = (words: number[], left: string, right: string) =>
-    `(i8x16.shuffle ${words.flatMap((word) => upTo(4).map((byte) => word * 4 + byte)).join(' ')} ${get(left)} ${get(right)})`;
+    `(i8x16.shuffle ${words.flatMap((word) => upTo(4).map((byte) => word * 4 + byte)).join(' ')}
+      ${get(left)} ${get(right)})`;
   const row = (lane: number) => `(v128.load offset=${inputAt(group * 4 + lane) + quarter * 16} ${get('at')})`;
   const pairs = (at: number) => pick(at & 2 ? [2, 6, 3, 7] : [0, 4, 1, 5], `x${(at & 1) * 2}`, `x${(at & 1) * 2 + 1}`);
   const column = (at: number) => pick(at & 1 ? [2, 3, 6, 7] : [0, 1, 4, 5], `y${at & 2}`, `y${(at & 2) + 1}`);
@@ -83,12 +85,14 @@ function stepOf({ add, input, mix, rotate }: Arithmetic, group: number, step: nu
   const [a, ...others] = upTo(4).map((at) => `s${group * 4 + ((at - step) & 3)}`) as [string, ...string[]];
   const word = ([step, 5 * step + 1, 3 * step + 5, 7 * step][round] as number) & 15;
   const sum = mix(round, `(${add} ${get(a)} ${input(group, word, step)})`, others.map(get));
-  return `(local.set $${a} (${add} ${rotate(sum, shifts[round * 4 + (step & 3)] as number)} ${get(others[0] as string)}))`;
+  const rotated = rotate(sum, shifts[round * 4 + (step & 3)] as number);
+  return `(local.set $${a} (${add} ${rotated} ${get(others[0] as string)}))`;
 }
 
 function functionOf(arithmetic: Arithmetic, groups: number): string {
   const { type, lanes, add, prepare } = arithmetic;
   const state = (at: number) => `offset=${stateAt((at >> 2) * lanes, at & 3)} (i32.const 0)`;
+  const newState = (at: number) => `(${add} ${get(`s${at}`)} (${type}.load ${state(at)}))`;
   const values = (text: (at: number) => string) => each(groups * 4, text);
   return `(func $lanes${groups * lanes} (param $bytes i32) (local $at i32)
     ${values((at) => `(local $s${at} ${type})`)} ${each(4, (at) => `(local $x${at} ${type}) (local $y${at} ${type})`)}
@@ -96,7 +100,7 @@ function functionOf(arithmetic: Arithmetic, groups: number): string {
     (loop $next
       ${each(groups, prepare)}
       ${each(64, (step) => each(groups, (group) => stepOf(arithmetic, group, step)))}
-      ${values((at) => `(${type}.store ${state(at)} (local.tee $s${at} (${add} ${get(`s${at}`)} (${type}.load ${state(at)}))))`)}
+      ${values((at) => `(${type}.store ${state(at)} (local.tee $s${at} ${newState(at)}))`)}
       (br_if $next (i32.lt_u (local.tee $at (i32.add ${get('at')} (i32.const 64))) ${get('bytes')}))))`;
 }
 
