@@ -17,21 +17,26 @@ import { type Computation, mapping } from './computation.ts';
  */
 export class Steps {
   readonly #time: typeof threadTime;
+  readonly #isLong: boolean;
 
-  /** Code that runs in simulations must pass its clock. No pause is due while that clock stands still. */
-  constructor(clock: Pick<Clock, 'monotonicMs'> = systemClock) {
+  /**
+   * Code that runs in simulations must pass its clock. No pause is due while that clock stands still. Work that
+   * `isLong` is part of a large transfer, and gives way to the small requests of its own team, too.
+   */
+  constructor(clock: Pick<Clock, 'monotonicMs'> = systemClock, { isLong = false } = {}) {
+    this.#isLong = isLong;
     this.#time = threadTimeOf(clock);
     this.#time.measure();
   }
 
   /** This reads the clock, so a tight loop should ask only every few hundred iterations. */
   isPauseDue(): boolean {
-    return this.#time.isPauseDue();
+    return this.#time.isPauseDue(this.#isLong);
   }
 
   /** Lets other work run, and begins the next step. Rejects if the signal has aborted by then. */
   async pause({ signal }: CallOptions = {}): Promise<void> {
-    await this.#time.nextStep();
+    await this.#time.nextStep({ isLong: this.#isLong });
     throwIfAborted(signal);
   }
 }

@@ -123,6 +123,20 @@ test('the uploads of an undisturbed team get longer iterations, which still have
   expect(longestMs).toBeLessThan(15);
 });
 
+test('the work of a large transfer gives way to small requests at once', async () => {
+  const { clock } = startThread();
+  const untilPauseMs = async (isLong: boolean) => {
+    await nextIteration();
+    const [steps, sinceMs] = [new Steps(clock, { isLong }), clock.nowMs];
+    threadTimeOf(clock).noteSmallRequest();
+    while (!steps.isPauseDue()) clock.nowMs += 0.25;
+    await steps.pause();
+    return clock.nowMs - sinceMs;
+  };
+  const timesMs = await runForTeam('team', async () => [await untilPauseMs(true), await untilPauseMs(false)]);
+  expect(timesMs).toEqual([0.5, 8]);
+});
+
 test('a job gets half of the time beside requests that never pause', async () => {
   const { clock, work, longestIteration } = startThread();
   await longestIteration(() => work(serverTeam, 500), 4);

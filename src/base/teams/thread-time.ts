@@ -106,10 +106,12 @@ class ThreadTime {
     this.#chargeTo(this.#accountOf(currentParty()));
   }
 
-  isPauseDue(): boolean {
+  /** `isLong` is explained at `hasAllowance`. */
+  isPauseDue(isLong = false): boolean {
     this.measure();
     if (this.#step !== undefined) return this.#nowMs - this.#step.beganAtMs >= stepMs;
-    return !this.#hasAllowance(this.#payer as Account);
+    const payer = this.#payer as Account;
+    return !(isLong ? this.hasAllowance(payer.team, { isLong }) : this.#hasAllowance(payer));
   }
 
   /**

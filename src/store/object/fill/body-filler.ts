@@ -155,7 +155,7 @@ export class BodyFiller implements Filler, ByteSink, WatchedUpload {
   }
 
   async #inSteps<T>(computation: Computation<T>): Promise<T> {
-    const steps = new Steps(this.#options.clock);
+    const steps = new Steps(this.#options.clock, { isLong: true });
     for (;;) {
       if (steps.isPauseDue()) await steps.pause(this.#options);
       const next = computation.next();
