@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { KiB, MiB } from '../../src/base/units.ts';
 import { etcdMembers } from '../../test/store/cluster/machines/databases.ts';
 import { whyNoNetwork } from '../../test/store/cluster/machines/network.ts';
-import { formatFixed, formatWhole } from '../../test/support/statistics.ts';
+import { formatFixed, formatWhole, median } from '../../test/support/statistics.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { installIfPossible } from '../../tools/engines/debian.ts';
 import { loadOnMachines } from '../fleet/machines.ts';
@@ -110,46 +110,83 @@ async function save(setup: Setup): Promise<Row[]> {
 const perGb = (secondsPerObject: number) => (secondsPerObject * 1e9) / largeBytes;
 const addedPerGb = ({ home, replica }: Costs) => perGb(home + replica);
 
-/** `goals` are multiples of MinIO's whole cost. */
-async function costRows(setup: Setup, count: number, title: string, goals: Record<'all' | 'main', Row['goal']>) {
-  const batch = largeObjects(setup.scaled(16));
-  const { ours, minio } = await onBoth(setup, { count }, (pair) => measureCosts(pair, batch));
-  const [all, main, theirs] = [addedPerGb(ours), perGb(ours.mainThread), minio && addedPerGb(minio)];
-  const multiple = (what: string, cost: number, goal: Row['goal']): Row => {
-    return { what, ours: theirs && cost / theirs, unit: 'ratio', ...(goal && { goal }) };
-  };
-  const rateOf = (seconds: number) => largeBytes / seconds;
-  const coreRateOf = ({ home, replica }: Costs) => rateOf(Math.max(home, replica));
+const medianOver = (rounds: readonly Costs[], costOf: (costs: Costs) => number) => median(rounds.map(costOf));
+
+/** Each object of the warm-up has as many blocks as a large one. */
+function warmUpFor({ scaled }: Setup, batch: Batch): Batch {
+  return { ...batch, objects: scaled(160), bytes: largeBytes / 8 };
+}
+
+type CostCase = {
+  readonly title: string;
+  readonly count: number;
+  readonly objects: number;
+  /** The least ratio of MinIO's cost to ours. */
+  readonly goal: number;
+  /** The busiest main thread may take this share of MinIO's whole cost. */
+  readonly mainGoal?: number;
+};
+
+async function costRows(setup: Setup, { title, count, objects, goal, mainGoal }: CostCase): Promise<Row[]> {
+  const batch = largeObjects(setup.scaled(objects));
+  await using cleanUp = new AsyncDisposableStack();
+  const pairs = [await startCopysetPair({ count }, cleanUp)];
+  if (setup.startMinio !== undefined) pairs.push(await setup.startMinio({ count }, cleanUp));
+  const [ours = [], minio] = await measureCosts(pairs, batch, warmUpFor(setup, batch));
+  const ofBoth = (costOf: (costs: Costs) => number) => ({
+    ours: medianOver(ours, costOf),
+    minio: minio && medianOver(minio, costOf),
+  });
+  const added = ofBoth(addedPerGb);
+  const ratios = minio?.map((theirs, round) => addedPerGb(theirs) / addedPerGb(ours[round] as Costs));
+  const main = medianOver(ours, ({ mainThread }) => mainThread);
   return [
-    { what: `${title}: CPU time that replication adds`, ours: all, minio: theirs, unit: 'cost' },
-    multiple("as a multiple of MinIO's", all, goals.all),
-    { what: 'of that, in the busiest main thread', ours: main, unit: 'cost' },
-    multiple("as a multiple of MinIO's whole cost", main, goals.main),
-    { what: 'calculated: the rate that fills that main thread', ours: rateOf(ours.mainThread), unit: 'rate' },
+    { what: `${title}: CPU time that replication adds`, ...added, unit: 'cost' },
+    { what: 'of that, in the home', ...ofBoth(({ home }) => perGb(home)), unit: 'cost' },
+    {
+      what: "MinIO's divided by ours",
+      ours: added.minio && added.minio / added.ours,
+      unit: 'ratio',
+      goal: ['>=', goal],
+    },
+    { what: 'in the worst round', ours: ratios && Math.min(...ratios), unit: 'ratio' },
+    { what: 'in the best round', ours: ratios && Math.max(...ratios), unit: 'ratio' },
+    { what: 'what it adds to the busiest main thread', ours: perGb(main), unit: 'cost' },
+    {
+      what: "as a multiple of MinIO's whole cost",
+      ours: added.minio && perGb(main) / added.minio,
+      unit: 'ratio',
+      ...(mainGoal !== undefined && { goal: ['<=', mainGoal] }),
+    },
+    { what: 'calculated: the rate that fills that main thread', ours: largeBytes / main, unit: 'rate' },
     {
       what: 'calculated: the rate for each core of the busier site',
-      ours: coreRateOf(ours),
-      minio: minio && coreRateOf(minio),
+      ...ofBoth(({ home, replica }) => largeBytes / Math.max(home, replica)),
       unit: 'rate',
     },
-  ] satisfies Row[];
+  ];
 }
 
 function server(setup: Setup): Promise<Row[]> {
-  return costRows(setup, 1, 'one server to another', { all: ['<=', 1], main: ['<=', 0.2] });
+  return costRows(setup, { title: 'one server to another', count: 1, objects: 12, goal: 1.3, mainGoal: 0.2 });
 }
 
 function nodes(setup: Setup): Promise<Row[]> {
-  return costRows(setup, 3, 'three nodes to three', { all: ['<=', 1.7], main: undefined });
+  return costRows(setup, { title: 'three nodes to three', count: 3, objects: 6, goal: 1 });
+}
+
+async function costsOfOneServer(batch: Batch, warmUp: Batch): Promise<Costs[]> {
+  return (await onPair({ count: 1 }, (pair) => measureCosts([pair], batch, warmUp))).flat();
 }
 
 /** The packaged MinIO cannot replicate parts that have a CRC32. */
-async function parts({ scaled }: Setup): Promise<Row[]> {
-  const batch = { ...largeObjects(scaled(16)), parts: { hasCrc32: true } };
-  const costs = await onPair({ count: 1 }, (pair) => measureCosts(pair, batch));
+async function parts(setup: Setup): Promise<Row[]> {
+  const batch = { ...largeObjects(setup.scaled(12)), parts: { hasCrc32: true } };
+  const rounds = await costsOfOneServer(batch, warmUpFor(setup, batch));
+  const [all, main] = [medianOver(rounds, addedPerGb), medianOver(rounds, ({ mainThread }) => perGb(mainThread))];
   return [
-    { what: 'one server to another, in parts with a CRC32 as from boto3', ours: addedPerGb(costs), unit: 'cost' },
-    { what: 'of that, in the busiest main thread', ours: perGb(costs.mainThread), unit: 'cost' },
+    { what: 'one server to another, in parts with a CRC32 as from boto3', ours: all, unit: 'cost' },
+    { what: 'of that, in the busiest main thread', ours: main, unit: 'cost' },
   ];
 }
 
@@ -213,8 +250,10 @@ async function fleet({ scaled, baseline }: Setup): Promise<Row[]> {
 
 /** The JIT compiler needs about 15,000 requests, so a smaller batch does not warm the servers up. */
 async function small({ scaled }: Setup): Promise<Row[]> {
-  const batch = { objects: scaled(15_000), bytes: smallBytes, clients: 32 };
-  const { upload, home, replica } = await onPair({ count: 1 }, (pair) => measureCosts(pair, batch));
+  const batch = { objects: scaled(4_000), bytes: smallBytes, clients: 32 };
+  const rounds = await costsOfOneServer(batch, { ...batch, objects: scaled(15_000) });
+  const medianOf = (field: keyof Costs) => medianOver(rounds, (costs) => costs[field]);
+  const [upload, home, replica] = [medianOf('upload'), medianOf('home'), medianOf('replica')];
   return [
     { what: `an object of ${smallBytes / KiB} KiB: CPU time of its PUT`, ours: upload, unit: 'microseconds' },
     { what: 'what replication adds in the home', ours: home, unit: 'microseconds' },

@@ -4,7 +4,7 @@ import { MiB } from '../../src/base/units.ts';
 import { crossedBytesOf } from '../../test/store/cluster/machines/routed-link.ts';
 import { cpuSecondsOf, mainThreadSecondsOf, sum } from '../cluster/meters.ts';
 import type { Pair, Site } from './site-pair.ts';
-import { type Batch, checkArrived, untilArrived, upload } from './uploads.ts';
+import { type Batch, checkArrived, type Uploaded, untilArrived, upload } from './uploads.ts';
 import { largeBytes } from './workloads.ts';
 
 /** The CPU seconds that one object costs. */
@@ -38,30 +38,45 @@ export async function timeDelivery(pair: Pair, name: string, batch: Batch) {
   return { totalMs: arrivedMs - startedMs, lagMs: arrivedMs - uploadedMs };
 }
 
+const rounds = 5;
+
 /**
- * Uploads the batch to a replicated bucket twice, of which the first time only warms the servers up. Half a batch goes
- * to a plain bucket before and after the second time, so that servers which still get faster do not distort the result.
+ * Returns the costs of each round, for each pair. In a round, the pairs take turns to upload the batch to a plain
+ * bucket and to a replicated one, so that a machine whose speed changes affects all of them alike.
  */
-export async function measureCosts(pair: Pair, batch: Batch): Promise<Costs> {
+export async function measureCosts(pairs: readonly Pair[], batch: Batch, warmUp: Batch): Promise<Costs[][]> {
+  const meters = [];
+  for (const pair of pairs) meters.push({ measure: await prepareRounds(pair, batch, warmUp), costs: [] as Costs[] });
+  for (let round = 0; round < rounds; round++) for (const { measure, costs } of meters) costs.push(await measure());
+  return meters.map(({ costs }) => costs);
+}
+
+/** The compiler counts calls and not bytes, so the warm-up uses a bucket with small blocks. */
+async function prepareRounds(pair: Pair, batch: Batch, warmUp: Batch): Promise<() => Promise<Costs>> {
   await pair.addBucket('plain');
   await addReplicated(pair, bucket);
-  const half = { ...batch, objects: Math.ceil(batch.objects / 2) };
-  const uploadPlain = () => usageDuring(pair, () => upload(pair, 'plain', half));
-  const uploadReplicated = () =>
-    usageDuring(pair, async () => {
-      const uploaded = await upload(pair, bucket, batch);
-      await untilArrived(pair, uploaded);
-      return uploaded;
-    });
-  await uploadReplicated();
-  const [before, replicated, after] = [await uploadPlain(), await uploadReplicated(), await uploadPlain()];
-  const idle = await usageDuring(pair, () => wait(1000));
-  await checkArrived(pair, replicated.result);
-  const perObject = ({ ms, seconds, result }: typeof replicated) =>
-    seconds.map((used, at) => (used - ((idle.seconds[at] ?? 0) * ms) / idle.ms) / result.keys.length);
-  const plain = perObject(before).map((used, at) => (used + (perObject(after)[at] ?? 0)) / 2);
-  const [home = 0, replica = 0, ...mainThreads] = minus(perObject(replicated), plain);
-  return { upload: plain[0] ?? 0, home, replica, mainThread: Math.max(...mainThreads) };
+  await addReplicated(pair, 'warm-up', '--block-bytes', '1MiB');
+  const deliver = async (name: string, what: Batch) => {
+    const uploaded = await upload(pair, name, what);
+    await untilArrived(pair, uploaded);
+    return uploaded;
+  };
+  await deliver('warm-up', warmUp);
+  await checkArrived(pair, await deliver(bucket, batch));
+  await untilQuiet(pair);
+  const idle = await usageDuring(pair, () => wait(2000));
+  const perObject = async (work: () => Promise<Uploaded>) => {
+    const { ms, seconds, result } = await usageDuring(pair, work);
+    const busy = seconds.map((used, at) => used - ((idle.seconds[at] ?? 0) * ms) / idle.ms);
+    return { result, seconds: busy.map((used) => used / batch.objects) };
+  };
+  return async () => {
+    const plain = await perObject(() => upload(pair, 'plain', batch));
+    const replicated = await perObject(() => deliver(bucket, batch));
+    await checkArrived(pair, replicated.result);
+    const [home = 0, replica = 0, ...mainThreads] = minus(replicated.seconds, plain.seconds);
+    return { upload: plain.seconds[0] ?? 0, home, replica, mainThread: Math.max(...mainThreads) };
+  };
 }
 
 /** `seconds` has the CPU time of the home, of the replica, and then of each node's main thread. */
