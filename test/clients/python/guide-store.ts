@@ -15,7 +15,7 @@ export async function startGuideStore(run: string, editPolicy = (policy: string)
     expect(code, err).toBe(0);
     return out;
   };
-  await site.admin.createBucket({ bucket: 'runs' });
+  await site.admin.createBucket({ bucket: 'runs', md5Etags: false });
   const [rule = ''] = /checkpoint rule .*/.exec(exampleWith('copyset checkpoint rule')) ?? [];
   await command(...rule.replaceAll("'", '').split(' '));
   const policy = join(site.directory, '../trainer.json');
