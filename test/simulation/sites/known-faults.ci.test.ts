@@ -128,13 +128,14 @@ test('no version is visible before its blocks (seaweedfs#3714)', () =>
     await sites.replicate('b');
     await sites.inSync('b');
     sites.network.bytesPerSecond = 1_000;
-    await sites.put('shard', 30_000);
+    // The blocks need several requests, which end at different times.
+    await sites.put('shard', 100_000);
     await sites.put('marker', 0);
     await sites.until('some blocks have arrived', () => countBlocks(sites.site('b')) > 1);
     expect(sites.keys('b')).toEqual([]);
     await sites.until('the marker has arrived', () => sites.keys('b').includes('marker'));
     sites.network.isolated.add('a');
-    expect(await sites.read('b', 'shard')).toEqual(contentOf('shard', 30_000));
+    expect(await sites.read('b', 'shard')).toEqual(contentOf('shard', 100_000));
   }));
 
 test('the link continues after the home has overwritten and collected an object (seaweedfs#11019)', () =>

@@ -137,12 +137,14 @@ export class Carrier {
       return arrived;
     };
     const options = { signal, memory: this.#readMemory, isBackground: task.isBackground };
-    const { spaceGuard } = this.#context;
+    const { spaceGuard, blocks } = this.#context;
+    const names = task.blocks.map(({ name }) => name);
+    const absent = await blocks.findAbsent(names, { signal, classId: task.classId });
     const store = async (session: WriteSession, block: Task['blocks'][number]) => {
       // The claim comes first, so that a block that does not fit does not cross the link.
       using _ =
         task.upload === undefined ? undefined : await spaceGuard?.claimOptional(block, task.classId, { signal });
-      await storeBlock(session, block, { ...options, fetch: () => fetch(block) });
+      await storeBlock(session, block, { ...options, isAbsent: absent.has(block.name), fetch: () => fetch(block) });
     };
     await this.#inSession(task, async (session) => {
       await allDone(task.blocks.map((block) => store(session, block)));
