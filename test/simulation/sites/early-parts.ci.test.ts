@@ -4,6 +4,7 @@ import { present } from '../../../src/base/assert.ts';
 import { hourMs, KiB, MiB } from '../../../src/base/units.ts';
 import { ask } from '../../../src/features/sites/peers.ts';
 import { announceParts, dataOf } from '../../../src/features/sites/protocol/data-messages.ts';
+import { reportProgress } from '../../../src/features/sites/protocol/messages.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { expireUpload } from '../../../src/store/catalog/lifecycle/expire.ts';
 import { deleteRange, readRecord, scanRecords } from '../../../src/store/catalog/stored.ts';
@@ -293,4 +294,25 @@ test('the data of a committed version outlasts a lack of space, but not the repl
     await sites.replication('b').stopReplicating(bucket, { force: true });
     await collect(sites, { isSpaceNeeded: false });
     expect([earlyBytes(sites.site('b')), countBlocks(sites.site('b'))]).toEqual([0, 0]);
+  }));
+
+test('the tasks of a new version cause no reports, and read none of its data from the volumes', () =>
+  tell(async (sites) => {
+    const blocks = 2_000;
+    sites.network.bytesPerSecond = Number.POSITIVE_INFINITY;
+    const volume = present([...sites.site('b').disks.volumes.values()][0], 'the volume');
+    const read = volume.read.bind(volume);
+    let reads = 0;
+    volume.read = (...request) => {
+      reads += 1;
+      return read(...request);
+    };
+    const reports = () => sites.network.calls.get(reportProgress.name) ?? 0;
+    await sites.put('large', blocks * KiB);
+    const [reportsBefore, beganMs] = [reports(), sites.clock.monotonicMs()];
+    await sites.until('the replica has the version', () => sites.keys('b').includes('large'));
+    // An idle link reports once a second, and the commit adds one report.
+    expect(reports() - reportsBefore).toBeLessThanOrEqual(Math.ceil((sites.clock.monotonicMs() - beganMs) / 1000) + 1);
+    // Only the few blocks of the manifest are read.
+    expect(reads).toBeLessThan(blocks / 10);
   }));

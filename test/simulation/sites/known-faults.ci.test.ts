@@ -27,7 +27,7 @@ test('deletes during an outage arrive (minio#13352)', () =>
 test('deletes during a scan arrive, and a scanning link is never in sync (minio#12919, ceph#29094)', () =>
   tell({}, async (sites) => {
     const keys = await putMany(sites, 20, 4_000);
-    sites.network.bytesPerSecond = 4_000;
+    sites.network.sharedBytesPerSecond = 4_000;
     await sites.replicate('b');
     await sites.until('the scan has begun', () => sites.keys('b').length > 0);
     for (const key of [keys[0], keys[19]]) await sites.store().delete(bucket, key as string);

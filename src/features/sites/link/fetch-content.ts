@@ -71,10 +71,10 @@ export class ContentFetcher {
    * have been requested.
    */
   async receive(version: VersionRecord, onDealt: () => void): Promise<void> {
-    const { source, onProgress, onSaved } = this.#run.deps;
+    const { deps } = this.#run;
     // A link that starts again replaces the part that it has made for this version.
     const wholeNumber = crc32(utf8(idOf(version))) % partNumbers;
-    const order = { ...orderFor(this.#run.bucket, source, version), classId: this.classId, wholeNumber };
+    const order = { ...orderFor(this.#run.bucket, deps.source, version), classId: this.classId, wholeNumber };
     const findBase = async (block: PlacedRef) => {
       const base = this.intake.pool.wantsDifferences ? await this.#bases.find(version, block) : undefined;
       return base && { classId: base.classId, ranges: base.ranges };
@@ -82,8 +82,7 @@ export class ContentFetcher {
     let plainBytes = 0;
     const onTask = (report: TaskReport) => {
       plainBytes += report.plainBytes;
-      onSaved?.(report.savedBytes);
-      onProgress();
+      deps.onTask?.(report.savedBytes);
     };
     await this.intake
       .receive({ ...order, isBackground: true, isOfVersion: true }, { ...this.#call, findBase, onDealt, onTask })

@@ -42,10 +42,10 @@ export type LinkDependencies = BlockDependencies & {
   readonly source: string;
   /** Returns the watch for the idle links from the source, if they are so many that they have one. */
   readonly findWatch?: () => LogWatch | undefined;
-  /** Called whenever a block or a change has been committed, and whenever nothing is left to do. */
+  /** Called whenever a change has been committed, and whenever nothing is left to do. */
   readonly onProgress: () => void;
-  /** Called with the bytes that a difference has kept off the link. */
-  readonly onSaved?: (bytes: number) => void;
+  /** Called when a carrier has stored some blocks, with the bytes that differences have kept off the link. */
+  readonly onTask?: (savedBytes: number) => void;
 };
 
 export type LinkCommit = Commit & {

@@ -34,7 +34,7 @@ import { findSame } from '../roles/store-roles.ts';
 import { replicate } from './follow-log.ts';
 import { type LinkDependencies, LinkRun } from './link-run.ts';
 
-export type LinkOptions = Omit<LinkDependencies, 'onProgress' | 'onSaved' | 'candidates'> & {
+export type LinkOptions = Omit<LinkDependencies, 'onProgress' | 'onTask' | 'candidates'> & {
   readonly runner: JobRunner;
   readonly self: Peer;
   /** Returns how often the link should report while nothing changes. */
@@ -98,11 +98,14 @@ export class Link {
       this.#problem = undefined;
       this.#reporting.wake();
     };
-    const onSaved = (bytes: number) => {
-      this.#newlySavedBytes += bytes;
+    const onTask = (savedBytes: number) => {
+      this.#newlySavedBytes += savedBytes;
+      this.#failures = 0;
+      // A task does not move the link's position, so it is worth a report only if it ends a problem.
+      if (this.#problem !== undefined) onProgress();
     };
     try {
-      const deps = { ...this.#options, candidates: this.#candidates, onProgress, onSaved };
+      const deps = { ...this.#options, candidates: this.#candidates, onProgress, onTask };
       const run = await LinkRun.begin(deps, { signal: abort.signal });
       this.#forgetProblemIfChanged(run.link);
       this.#run = { run, abort };
