@@ -114,8 +114,6 @@ export type ThreadTask = S3Settings & {
   readonly waiting: SharedArrayBuffer;
   /** Shared memory with one Int32, which is 1 while the server is not ready. */
   readonly notReady?: SharedArrayBuffer;
-  /** Shared memory with one Int32. The thread sets it to 1 when it reads the two above, which keeps them current. */
-  readonly wasRead?: SharedArrayBuffer;
 };
 
 export type ThreadData = ThreadTask & {

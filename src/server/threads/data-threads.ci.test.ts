@@ -12,6 +12,7 @@ import { RawConnection } from '../../../test/support/raw-http.ts';
 import { startTestRpc } from '../../../test/support/rpc.ts';
 import { testAccountId, testKey } from '../../../test/support/s3-api.ts';
 import { emptySha256, type HeaderList, sign } from '../../../test/support/s3-signer.ts';
+import { SimTime } from '../../../test/support/sim-clock.ts';
 import { listenOn } from '../../api/s3/http/http-server.ts';
 import { defaultS3Limits } from '../../api/s3/limits.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -124,6 +125,20 @@ describe('data threads', () => {
     for (const bytes of read) expect(Buffer.compare(bytes, content)).toBe(0);
     await expect.poll(() => records).toEqual(['PutObject', ...Array.from({ length: 8 }, () => 'GetObject')]);
     await expect.poll(() => inUse()).toBe(0);
+  });
+
+  test('refuse the first request after an idle time if the server has not been ready for 50 ms', async () => {
+    const time = new SimTime();
+    const clock = time.clock();
+    const isReady = vi.fn(() => true);
+    const started = await start(1, { clock, isReady });
+    await time.run(clock.sleep(10_000), 10_000, 'the idle time');
+    isReady.mockReturnValue(false);
+    await time.run(clock.sleep(51), 51, 'the next update');
+    expect(isReady).toHaveLastReturnedWith(false);
+    const connection = await connect(started);
+    sendHead(connection, 'GET', [['x-copyset-if-not-ready', 'close']]);
+    await expect(connection.receive()).rejects.toThrow();
   });
 
   test('do not start if another process uses the address', async () => {

@@ -7,9 +7,8 @@ import { type Address, type Certificate, type HttpServer, reserveAddress } from 
 import type { S3Audit } from '../../api/s3/http/request-audit.ts';
 import type { S3Log } from '../../api/s3/http/request-record.ts';
 import { defaultS3Limits, minHeldBytes, type S3Limits } from '../../api/s3/limits.ts';
-import { raceAbort } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
-import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { CopysetError } from '../../base/errors.ts';
 import type { AuditLog } from '../../base/observe/audit.ts';
 import type { AuditGate } from '../../base/observe/audit-gate.ts';
 import type { Log } from '../../base/observe/log.ts';
@@ -53,8 +52,6 @@ const minLifetimeMs = 10_000;
 const restartDelayMs = 1_000;
 /** How often the threads are updated with the number of waiting requests. */
 const waitingEveryMs = 50;
-/** The same while no thread uses what is published. The first use ends this pause. */
-const unusedEveryMs = 250;
 /** Additional time for the threads to report that they have stopped. */
 const reportTimeoutMs = 2_000;
 
@@ -75,8 +72,6 @@ export class DataThreads implements HttpServer {
   readonly #options: DataThreadsOptions;
   readonly #waiting = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   readonly #notReady = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-  /** A thread sets this to 1 when it reads one of the two values above. */
-  readonly #wasRead = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   /** The threads that have not ended. */
   readonly threads = new Set<DataThread>();
   readonly #stopping = new AbortController();
@@ -132,7 +127,7 @@ export class DataThreads implements HttpServer {
   #start(): DataThread {
     const { services, record, audit, threads, settings } = this.#options;
     const limits = divideLimits({ ...defaultS3Limits, ...this.#options.limits }, threads);
-    const shared = { waiting: this.#waiting.buffer, notReady: this.#notReady.buffer, wasRead: this.#wasRead.buffer };
+    const shared = { waiting: this.#waiting.buffer, notReady: this.#notReady.buffer };
     const task = { ...settings, ...this.#account, tls: this.#certificate, limits, ...shared, listen: this.address };
     const thread = new DataThread(task, { services, audit, log: record });
     this.threads.add(thread);
@@ -176,11 +171,7 @@ export class DataThreads implements HttpServer {
     while (!this.#isStopping) {
       Atomics.store(this.#waiting, 0, Math.floor(waiting() / threads));
       Atomics.store(this.#notReady, 0, Number(isReady?.() === false));
-      if (Atomics.exchange(this.#wasRead, 0, 0) === 1) await this.#sleep(waitingEveryMs);
-      else {
-        const { value } = Atomics.waitAsync(this.#wasRead, 0, 0, unusedEveryMs);
-        await raceAbort(Promise.resolve(value), this.#stopping.signal).catch(throwIfBug);
-      }
+      await this.#sleep(waitingEveryMs);
     }
   }
 

@@ -49,7 +49,6 @@ function open({
   blocks,
   waiting,
   notReady,
-  wasRead,
   listen,
   limits,
   auditsWrites,
@@ -57,21 +56,13 @@ function open({
 }: ThreadData): Promise<StoreHttpServer> {
   for (const each of [port, blocks]) each.on('message', addBallast);
   serveBlockSockets(blocks);
-  const use = wasRead && new Int32Array(wasRead);
-  const readerOf = (buffer: SharedArrayBuffer) => {
-    const shared = new Int32Array(buffer);
-    return () => {
-      if (use !== undefined && Atomics.compareExchange(use, 0, 0, 1) === 0) Atomics.notify(use, 0);
-      return Atomics.load(shared, 0);
-    };
-  };
-  const readNotReady = notReady && readerOf(notReady);
+  const waitingHere = new Int32Array(waiting);
   return startOnStore(connectStore(port), settings, {
     log: (record) => reports.add({ kind: 'answered', record: serializeRecord(record) }),
     audit: { log: auditLog, includesWrites: auditsWrites },
     listen: { ...listen, isShared: true },
-    waiting: readerOf(waiting),
-    isReady: readNotReady && (() => readNotReady() === 0),
+    waiting: () => Atomics.load(waitingHere, 0),
+    isReady: notReady && (() => Atomics.load(new Int32Array(notReady), 0) === 0),
     limits,
   });
 }
