@@ -91,7 +91,8 @@ export class ClaimWriter {
   async #round(call: CallOptions): Promise<void> {
     const { clock, idlePauseMs } = this.#options;
     if (clock.monotonicMs() < this.#dueMs) return;
-    this.#dueMs = clock.monotonicMs() + idlePauseMs;
+    // Rounds begin at whole seconds, so without this margin a late timer would cause the claim to miss its round.
+    this.#dueMs = clock.monotonicMs() + idlePauseMs - busyPauseMs / 2;
     try {
       await withVolumeTimeout(clock, call, (limit) => this.#lock.use(1, () => this.#renew(limit), limit));
     } catch (error) {

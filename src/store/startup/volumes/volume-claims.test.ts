@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { SimTime } from '../../../../test/support/sim-clock.ts';
 import { systemClock as clock } from '../../../base/clock.ts';
 import { JobRunner } from '../../../base/jobs/runner.ts';
 import { silentLog as log } from '../../../base/observe/log.ts';
@@ -102,4 +103,26 @@ test('a node that has crashed takes its own directory with an old catalog', asyn
   });
   await files.claimFile.write(claimAtCrash as Uint8Array, {});
   expect(await use(dump)).toBe('used');
+});
+
+test('an idle volume in an engine gets a claim every two seconds, although some timers fire late', async () => {
+  const time = new SimTime();
+  const exact = time.clock();
+  let timers = 0;
+  const timer = (ms: number, act: () => void) => exact.timer(ms + (timers++ % 7), act);
+  const late: typeof clock = {
+    wallMs: () => exact.wallMs(),
+    monotonicMs: () => time.nowMs,
+    sleep: (ms, call) => exact.sleep(ms, call),
+    timer,
+  };
+  const runner = new JobRunner({ clock: late, log });
+  const claims = new VolumeClaims({ clock: late, random, log, runner, holder: 'node' });
+  claims.start({ kv: new MemoryKv({ random }), hasJournals: false });
+  let written = 0;
+  const files = { claimFile: { ...newFile(), write: async () => void written++ }, markFile: newFile() };
+  await claims.hold(new MemoryVolume({ id: newId<VolumeId>(random), clock: late }), files, { isInEngine: true });
+  await time.run(exact.sleep(61_000), 61_000, 'the claims');
+  expect(written).toBe(31);
+  await claims.stop();
 });
