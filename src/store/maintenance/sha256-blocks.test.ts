@@ -17,6 +17,7 @@ import { placeBucket } from '../catalog/buckets.ts';
 import { allMoves, moveCodec } from '../catalog/records/move.ts';
 import { scanRecords } from '../catalog/stored.ts';
 import { codedPlacement } from '../object/buckets.ts';
+import { walkContent } from '../object/content/manifest.ts';
 import { moveObjects } from '../object/move-objects.ts';
 import { findObject } from '../object/objects.ts';
 import { classWithCode } from '../replica/coded-classes.ts';
@@ -107,6 +108,19 @@ test('a scrub accepts intact copies, and repairs those with wrong checksums or w
   }
   expect(await scrubAndRepair()).toBe(8);
   for (const address of addresses) expect(await goodCopies(storage, address)).toHaveLength(3);
+});
+
+test('a walk reads another copy of a manifest if the first has valid checksums but other bytes', async () => {
+  const version = await versionOf();
+  const address = { name: present(version.manifest, 'a manifest').name, classId: 3, fragment: 0 };
+  const [good, ...others] = await goodCopies(storage, address);
+  const forged = sealNamed(address.name, [Uint8Array.of(1)], address.classId);
+  for (const id of others) volumeOf(storage, id).corrupt(address, () => concatBytes(...toStoredForm(forged, id)));
+  // Reads try such a volume last.
+  const registered = present(storage.registry.get(present(good, 'a copy')), 'its volume');
+  registered.isUnreliable = true;
+  registered.speed.askedAtMs = storage.repair.clock.monotonicMs();
+  expect(await Array.fromAsync(walkContent(storage.context, version))).toHaveLength(3);
 });
 
 test('a conversion to fragments and back keeps all names, which sites compare', async () => {

@@ -97,10 +97,16 @@ export type BlockStore = {
    * Reads the whole block or a range of it. With `skipsTiers`, the read neither uses nor changes the cache tiers.
    * Without a range, fragments are also compared with the block's name. A wrong one is left out and queued for repair.
    * With `skipsTiers` and `mayBeGone`, a missing copy is not reported, because the block may have been collected.
+   * With `skipsTiers` and `byName`, a whole copy is compared with the name too.
    */
   read(
     block: BlockLocation,
-    options?: CallOptions & { readonly range?: ByteRange; readonly skipsTiers?: boolean; readonly mayBeGone?: boolean },
+    options?: CallOptions & {
+      readonly range?: ByteRange;
+      readonly skipsTiers?: boolean;
+      readonly mayBeGone?: boolean;
+      readonly byName?: boolean;
+    },
   ): Promise<Uint8Array>;
   /**
    * Works like `read`, but only loads a local copy into the page cache, and returns its `fileRange`. Fragments are left

@@ -60,7 +60,8 @@ export type ReplicatedBlocksOptions = {
   /** The hash that names new blocks. */
 };
 
-type ReadOptions = CallOptions & Pick<ReadRequest, 'range' | 'prefersPageCache'> & { readonly mayBeGone?: boolean };
+type ReadOptions = CallOptions &
+  Pick<ReadRequest, 'range' | 'prefersPageCache' | 'byName'> & { readonly mayBeGone?: boolean };
 
 /**
  * After the first time, reading and writing a block with a quorum is faster than waiting for a slow volume. A quorum
@@ -187,6 +188,7 @@ export class ReplicatedBlocks implements BlockStore {
       signal,
       range,
       prefersPageCache,
+      byName = false,
       mayBeGone = false,
       fromAny = false,
     }: ReadOptions & { readonly fromAny?: boolean },
@@ -195,7 +197,7 @@ export class ReplicatedBlocks implements BlockStore {
     const owedOn = layout.moving.has(partitionOf(block.name)) ? [] : placed;
     const lastResort = fromAny ? this.#read.registry.others(placed) : [];
     const holders = [...placed, ...lastResort];
-    const request = { signal, range, prefersPageCache, blockBytes: block.bytes, holders, lastResort, owedOn };
+    const request = { signal, range, prefersPageCache, byName, blockBytes: block.bytes, holders, lastResort, owedOn };
     return (fromAny ? readOrSalvage : readCopies)(this.#contextFor({ mayBeGone }), addressOf(block), request);
   }
 

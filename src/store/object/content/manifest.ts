@@ -21,7 +21,7 @@ import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { Steps } from '../../../base/async/steps.ts';
 import { asBuffer } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { type BlockName, blockNameBytes } from '../../../contracts/storage/block-name.ts';
 import type { BlockRef } from '../../catalog/codec.ts';
 import type { Content } from '../../catalog/records/version.ts';
@@ -256,7 +256,17 @@ class Walk {
   #readNode(block: BlockLocation): Promise<ManifestNode> {
     const { readNode, signal } = this.#options;
     if (readNode !== undefined) return readNode(block, { signal });
-    return present(this.#context.blocks, 'the block store').read(block, { signal }).then(decodeNode);
+    return readFromStore(present(this.#context.blocks, 'the block store'), block, { signal });
+  }
+}
+
+/** A copy can be wrong although its checksums are valid. Until it is repaired, the other copies must do. */
+async function readFromStore(blocks: BlockStore, block: BlockLocation, call: CallOptions): Promise<ManifestNode> {
+  try {
+    return decodeNode(await blocks.read(block, call));
+  } catch (error) {
+    if (!isCopysetError(error, 'format.damaged')) throw error;
+    return decodeNode(await blocks.read(block, { ...call, skipsTiers: true, byName: true }));
   }
 }
 
