@@ -73,7 +73,7 @@ export function socketBelow(secure: Socket): Socket {
  * resumed, but TLS still delivers the records that it has read already.
  *
  * After each read, `nextBuffer` may name other memory for the next one, even shared memory. That saves the copy from
- * `scratch`. The socket keeps this memory until it has read into it or is destroyed.
+ * `scratch`. The socket keeps this memory until it has read into it or has emitted `close`.
  *
  * If the socket lacks the private fields, or already holds input, this function uses `data` events.
  */

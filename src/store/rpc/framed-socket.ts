@@ -41,9 +41,7 @@ const minHeartbeatsPerSilence = 8;
 const maxHeartbeatBytes = 4 * KiB;
 /** The socket gets this much at a time, which limits the ciphertext that waits for a slow peer. */
 const maxBatchBytes = 256 * KiB;
-/**
- * The connections of a thread read into this buffer, unless a body has begun. Each read is processed before the next.
- */
+/** The connections of a thread share this buffer for their reads. Each read is processed before the next one. */
 const scratch = Buffer.allocUnsafeSlow(128 * KiB);
 
 /** A frame that waits to be sent. `pieces` has the part that the socket does not have yet, in reverse order. */
@@ -82,13 +80,17 @@ export class FramedSocket {
     return this.#socket.remoteAddress;
   }
 
-  constructor(socket: Socket) {
+  /**
+   * An owner that `holdsBodies` keeps their memory until the socket's event `close`, so Node may read straight into it.
+   * Others reuse it in `abandon`, and Node does not promise to drop the TLS records that it has already read by then.
+   */
+  constructor(socket: Socket, { holdsBodies = false } = {}) {
     this.#socket = socket;
     const onBytes = (bytes: Uint8Array) => {
       this.#receive(bytes);
       return !this.#reader.isWaiting;
     };
-    readInto(socket, scratch, onBytes, () => this.#reader.nextPart(scratch.byteLength));
+    readInto(socket, scratch, onBytes, holdsBodies ? () => this.#reader.nextPart(scratch.byteLength) : undefined);
     this.#socket.on('error', (cause) => this.close(new CopysetError('closed', cause.message, { cause })));
     const onEnd = () => this.close(new CopysetError('closed', 'the connection was closed'));
     this.#socket.on('end', onEnd).on('close', onEnd);

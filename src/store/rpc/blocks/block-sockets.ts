@@ -125,7 +125,7 @@ class BlockSocket {
   }
 
   #frame(socket: Socket): FramedSocket {
-    this.#framed = new FramedSocket(socket);
+    this.#framed = new FramedSocket(socket, { holdsBodies: true });
     this.#framed.onClose = (reason) => this.#close(reason);
     return this.#framed;
   }
