@@ -19,7 +19,9 @@ test('a body is not filled after a promise has closed the connection between two
     server.close();
   });
   const [accepted] = (await once(server, 'connection')) as [Socket];
-  const secure = await new Promise<TLSSocket>((resolve) => tlsServer(() => ({ secret: testSecret }))(accepted, resolve));
+  const secure = await new Promise<TLSSocket>((resolve) =>
+    tlsServer(() => ({ secret: testSecret }))(accepted, resolve),
+  );
   const framed = new FramedSocket(secure);
   const into = new Uint8Array(new SharedArrayBuffer(40 * KiB));
   framed.onFrame = () => {

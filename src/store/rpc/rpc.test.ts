@@ -9,6 +9,7 @@ import { blockPageOffset, pageOffsetOf } from '../../base/memory/aligned-memory.
 import { BlockMemory, give } from '../../base/memory/block-memory.ts';
 import { libc } from '../../base/os/libc.ts';
 import { systemRandom } from '../../base/random.ts';
+import { threadTimeOf } from '../../base/teams/thread-time.ts';
 import { MiB } from '../../base/units.ts';
 import { BlockThreads } from './blocks/block-threads.ts';
 import { idleConnectionMs } from './client-session.ts';
@@ -217,6 +218,23 @@ test('both sides close a block connection that has no calls, and the next transf
   await clock.expiring(idleConnectionMs, expectOpen(0));
   expect(await echo()).toHaveLength(MiB);
   await expectOpen(1);
+});
+
+test("a read or a small write of another node ends the long turns of a team's uploads", async () => {
+  let nowMs = 0;
+  const clock = { ...hurriedClock(), monotonicMs: () => nowMs };
+  const connection = (await start({}, { clock })).connect();
+  const time = threadTimeOf(clock);
+  const isUndisturbedAfter = async (call: () => Promise<unknown>) => {
+    time.chargeSince('team');
+    nowMs += 1000;
+    await call();
+    time.chargeSince('team');
+    return time.isUndisturbed('team');
+  };
+  expect(await isUndisturbedAfter(() => ping.call(connection, 1))).toBe(true);
+  expect(await isUndisturbedAfter(() => connection.call('echo', [new Uint8Array(MiB)], asBlock))).toBe(true);
+  expect(await isUndisturbedAfter(() => connection.call('echo', [new Uint8Array(100)], asBlock))).toBe(false);
 });
 
 test('a listener that closes finishes running calls, refuses new ones, and gives up on hung ones', async () => {

@@ -12,6 +12,7 @@ import { blockPageOffset, directAlignBytes } from '../../base/memory/aligned-mem
 import { type BlockMemory, give } from '../../base/memory/block-memory.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { systemRandom } from '../../base/random.ts';
+import { threadTimeOf } from '../../base/teams/thread-time.ts';
 import { MiB } from '../../base/units.ts';
 import { BlockConnection, type BlockHead } from './blocks/block-connection.ts';
 import type { BlockThreads } from './blocks/block-threads.ts';
@@ -145,6 +146,8 @@ export class ServerSession {
     if (bodyBytes > (isInline ? maxInlineBytes : 0)) throw violation('a request was sent without an invitation');
     const call = this.#admit(id, announced);
     if (call === undefined) return undefined;
+    // A client of the other node waits for this read or small write, and may belong to any team.
+    if (call.isBlockTransfer && requestBytes <= maxInlineBytes) threadTimeOf(this.#options.clock).noteSmallRequest();
     if (isInline && requestBytes <= maxUncountedBytes) return this.#receive(call);
     const permit = this.#options.budget.tryReserve(queue, requestBytes);
     if (permit === undefined) {
