@@ -219,3 +219,14 @@ test('jobs get in step by pauses that are at most a tenth shorter, and never lon
   expect(new Set(first.pauses())).toEqual(new Set([1_000]));
   expect(second.pauses()).toEqual([1_820, 1_820, 1_820, 1_820, 1_990]);
 });
+
+test('a job that measures time keeps its full pauses, and gets in step only while it rests', async () => {
+  const { clock, start, pass } = setUp();
+  const working = start({ measuresTime: true }, () => clock.sleep(20));
+  const askedAtMs: number[] = [];
+  const rest = new Rest(async () => askedAtMs.push(clock.monotonicMs()) > 0);
+  start({ measuresTime: true }, () => clock.sleep(20).then(() => rest));
+  await pass(3_500);
+  expect(working.pauses()).toEqual([1_020, 1_020, 1_020]);
+  expect(askedAtMs).toEqual([1_000, 2_000, 3_000]);
+});

@@ -23,6 +23,11 @@ export type JobRules = {
   readonly retryMs?: number;
   /** Failures do not lengthen the pauses of an urgent job, because safety or a failover depends on its pace. */
   readonly isUrgent?: boolean;
+  /**
+   * Set this if rounds wait for a timeout of a few pauses. The pauses are then not shortened unless the job rests,
+   * because the timeout would often end just after a round, and be noticed a whole pause later.
+   */
+  readonly measuresTime?: boolean;
   /** `status` has a more specific issue for the failures of this job, so the runner only logs them. */
   readonly hasOwnIssue?: boolean;
   /** Set if a round runs until it fails. A minute of progress then counts as a success. */
@@ -289,10 +294,11 @@ class RunningJob implements BackgroundJob {
 
   async #pause(ms: number): Promise<void> {
     if (this.#isWoken) return;
-    const { clock, ticks } = this.#deps;
+    const { clock, ticks, rules } = this.#deps;
+    const isExact = this.#failures !== undefined || (rules.measuresTime === true && this.#rest === undefined);
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#endPause = resolve;
-    const cancel = (this.#failures === undefined ? ticks : clock).timer(ms, resolve);
+    const cancel = (isExact ? clock : ticks).timer(ms, resolve);
     await promise;
     cancel();
   }

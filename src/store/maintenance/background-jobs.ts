@@ -255,9 +255,8 @@ function startCoordinatorJobs(options: BackgroundOptions, runner: JobRunner): vo
   const expiring = { on: 'coordinator', withOldCatalog: 'run' } as const;
   startMovers(storage, jobs, runner);
   const locks = new LockExpiry(storage.context.kv, storage.repair.clock, storage.context.buckets);
-  runner.every('expiry of locks', { ...expiring, pauseMs: LockExpiry.pauseMs, isUrgent: true }, ({ signal }) =>
-    locks.round({ signal }),
-  );
+  const lockRules = { ...expiring, pauseMs: LockExpiry.pauseMs, isUrgent: true, measuresTime: true };
+  runner.every('expiry of locks', lockRules, ({ signal }) => locks.round({ signal }));
   const cursors = new AbandonedCursors(catalog.kv, storage.repair.clock);
   runner.every('expiry of cursors', { ...expiring, pauseMs: AbandonedCursors.pauseMs }, ({ signal }) =>
     cursors.round({ signal }),

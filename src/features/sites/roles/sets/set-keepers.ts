@@ -18,7 +18,13 @@ import { StandbyWatch } from './standby-watch.ts';
 type Running = { readonly home: HomeKeeper; readonly watch: StandbyWatch; readonly jobs: JobRunner };
 type Round = (sides: Sides, options: CallOptions) => Promise<void>;
 
-const rules = { withOldCatalog: 'run', pauseMs: heartbeatMs, isUrgent: true, stalledAfterMs: hourMs } as const;
+const rules = {
+  withOldCatalog: 'run',
+  pauseMs: heartbeatMs,
+  isUrgent: true,
+  measuresTime: true,
+  stalledAfterMs: hourMs,
+} as const;
 
 export class SetKeepers {
   readonly #deps: SiteDependencies;
