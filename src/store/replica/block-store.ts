@@ -24,7 +24,7 @@ import type { PlacementGuard } from '../catalog/versions.ts';
 import type { Copyset } from '../layout/layout.ts';
 import type { DeleteToken } from '../volume/delete-gate.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
-import type { PutOptions } from '../volume/volume.ts';
+import type { PutOptions, ReadOptions } from '../volume/volume.ts';
 import type { Parity } from './coded/parity.ts';
 import type { StoredAt } from './core/listed-block.ts';
 import type { FilePiece, FragmentsPiece, PieceOptions } from './piece.ts';
@@ -98,10 +98,11 @@ export type BlockStore = {
    * Without a range, fragments are also compared with the block's name. A wrong one is left out and queued for repair.
    * With `skipsTiers` and `mayBeGone`, a missing copy is not reported, because the block may have been collected.
    * With `skipsTiers` and `byName`, a whole copy is compared with the name too.
+   * With `skipsTiers` and `isOnce`, a range that covers a local copy may bypass the page cache too.
    */
   read(
     block: BlockLocation,
-    options?: CallOptions & {
+    options?: ReadOptions & {
       readonly range?: ByteRange;
       readonly skipsTiers?: boolean;
       readonly mayBeGone?: boolean;

@@ -39,6 +39,8 @@ export type ReadRequest = CallOptions & {
   readonly asStored?: boolean;
   /** Leave the range in the page cache if the volume can do that. The result is then `leftInPageCache`. */
   readonly prefersPageCache?: boolean | undefined;
+  /** A whole block may be read past the page cache. */
+  readonly isOnce?: boolean | undefined;
   /** The volumes on which a missing copy is an error. Other volumes may lack the block, for example during a move. */
   readonly owedOn?: Copyset;
 };
@@ -245,7 +247,7 @@ async function readVerified(
   context: ReadContext,
   volume: Volume,
   address: BlockAddress,
-  { range, byName = false, asStored = false, prefersPageCache = false, signal }: ReadRequest,
+  { range, byName = false, asStored = false, prefersPageCache = false, isOnce, signal }: ReadRequest,
 ): Promise<Uint8Array> {
   const { verified, checksums } = context;
   if (byName) return readWholeBlock(volume, address, { signal });
@@ -254,7 +256,7 @@ async function readVerified(
   if (prefersPageCache && (await loadBlockRange(volume, address, range, { signal }))) return leftInPageCache;
   const mark = placeMarker(verified, volume, address);
   const bytes = await (isWhole(range)
-    ? readBlockChunks(volume, address, { signal })
+    ? readBlockChunks(volume, address, { signal, isOnce })
     : readBlockRange(volume, address, range, { signal, checksums, payloadBytes: range.of }));
   // A wrong fragment can have any size, whatever its checksums say.
   if (address.fragment > 0 && bytes.byteLength !== range.to - range.from) {
@@ -262,7 +264,8 @@ async function readVerified(
     volume.reportDamage?.(address);
     throw new CopysetError('block.damaged', `block ${address.name} on volume ${volume.id} has the wrong size`);
   }
-  mark(range);
+  // A read past the page cache says nothing about the pages that `sendfile` would send.
+  if (isOnce !== true) mark(range);
   return bytes;
 }
 

@@ -61,7 +61,7 @@ export type ReplicatedBlocksOptions = {
 };
 
 type ReadOptions = CallOptions &
-  Pick<ReadRequest, 'range' | 'prefersPageCache' | 'byName'> & { readonly mayBeGone?: boolean };
+  Pick<ReadRequest, 'range' | 'prefersPageCache' | 'byName' | 'isOnce'> & { readonly mayBeGone?: boolean };
 
 /**
  * After the first time, reading and writing a block with a quorum is faster than waiting for a slow volume. A quorum
@@ -189,6 +189,7 @@ export class ReplicatedBlocks implements BlockStore {
       range,
       prefersPageCache,
       byName = false,
+      isOnce,
       mayBeGone = false,
       fromAny = false,
     }: ReadOptions & { readonly fromAny?: boolean },
@@ -197,7 +198,8 @@ export class ReplicatedBlocks implements BlockStore {
     const owedOn = layout.moving.has(partitionOf(block.name)) ? [] : placed;
     const lastResort = fromAny ? this.#read.registry.others(placed) : [];
     const holders = [...placed, ...lastResort];
-    const request = { signal, range, prefersPageCache, byName, blockBytes: block.bytes, holders, lastResort, owedOn };
+    const wishes = { range, prefersPageCache, byName, isOnce };
+    const request = { ...wishes, signal, blockBytes: block.bytes, holders, lastResort, owedOn };
     return (fromAny ? readOrSalvage : readCopies)(this.#contextFor({ mayBeGone }), addressOf(block), request);
   }
 

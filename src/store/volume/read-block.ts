@@ -27,7 +27,7 @@ import {
   storedHeaderBytes,
   wrongBytes,
 } from './stored-form.ts';
-import type { Volume } from './volume.ts';
+import type { ReadOptions, Volume } from './volume.ts';
 
 /** The part of a volume that reading needs. */
 export type BlockSource = Pick<Volume, 'id' | 'read' | 'reportDamage' | 'pageCache'>;
@@ -63,20 +63,20 @@ export async function readSealed(
 export function readBlockChunks(
   volume: BlockSource,
   address: BlockAddress,
-  options: CallOptions = {},
+  options: ReadOptions = {},
 ): Promise<Uint8Array> {
   return readStored(volume, address, options).then(payloadOf);
 }
 
 /** Works like `readBlockChunks`, but returns the whole stored form. */
-export function readStored(volume: BlockSource, address: BlockAddress, options: CallOptions): Promise<Uint8Array> {
+export function readStored(volume: BlockSource, address: BlockAddress, options: ReadOptions): Promise<Uint8Array> {
   return readWhole(volume, address, { ...options, findWrong: findChunkDamage });
 }
 
 async function readWhole(
   volume: BlockSource,
   address: BlockAddress,
-  { findWrong, ...options }: CallOptions & { readonly findWrong: typeof findDamage },
+  { findWrong, ...options }: ReadOptions & { readonly findWrong: typeof findDamage },
 ): Promise<Uint8Array> {
   const stored = await volume.read(address, undefined, options);
   const damage = findWrong(stored, { address, volumeId: volume.id });

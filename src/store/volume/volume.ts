@@ -116,6 +116,11 @@ export type PutOptions = CallOptions & {
   readonly isDecoy?: boolean;
 };
 
+export type ReadOptions = CallOptions & {
+  /** The block will not be read again soon, so a disk may read all of it past the page cache. */
+  readonly isOnce?: boolean | undefined;
+};
+
 export type StatOptions = CallOptions & { readonly keep?: boolean };
 
 export type DeleteOptions = CallOptions & { readonly token: DeleteToken };
@@ -142,7 +147,7 @@ export type Volume = {
    * Returns the stored block or a range of it, unverified. A range is clipped to the end of the block. Rejects with
    * `block.missing` if the volume does not have the block.
    */
-  read(address: BlockAddress, range?: StoredRange, options?: CallOptions): Promise<Uint8Array>;
+  read(address: BlockAddress, range?: StoredRange, options?: ReadOptions): Promise<Uint8Array>;
   /**
    * Says where another node can read these bytes in the storage engine; see direct-reader.ts. The file may turn out to
    * be missing. Returns undefined if only `read` can answer. Only volumes in a storage engine have this method.

@@ -42,13 +42,17 @@ type Outgoing = WantedBlock & { readonly maxBytes: number; readonly encode: Unit
 
 type AdmittedRange = BaseRange & { readonly classId: number };
 
-/** Without `admitFor`, the caller may read every block. */
+/**
+ * Without `admitFor`, the caller is a site. It may read every block, and reads each only once, whereas many edges ask
+ * for the same blocks.
+ */
 export function serveBlocks(
   blocks: BlockStore,
   differences: DifferenceSender,
   admitFor?: (peer: Peer, options: CallOptions) => Promise<Admit>,
 ): BlockMethod {
   const checks = new Semaphore('checks of suspect blocks', maxCheckedBytes, 0);
+  const source = { blocks, checks, isOnce: admitFor === undefined };
   return {
     name: readBlocks.name,
     async answer(peer, message, { signal, reserve, afterResponse, limitBytesPerSecond = Infinity }) {
@@ -70,7 +74,7 @@ export function serveBlocks(
       await reserve(maxAnswerBytes(admitted) + 2 * blockChunkBytes * Math.min(ranges, maxBlocksAtOnce));
       const isBundle = wanted.length > 1;
       const pieces = await mapBounded(outgoing, maxBlocksAtOnce, async (block) => {
-        const piece = block === undefined ? unavailable : await readPiece({ blocks, checks }, block, options);
+        const piece = block === undefined ? unavailable : await readPiece(source, block, options);
         if (isBundle) return { ...piece, body: moveOut(piece.body) };
         afterResponse(() => give(piece.body));
         return piece;
@@ -117,7 +121,7 @@ function readBaseRange(blocks: BlockStore, { name, classId, bytes, from, to }: A
 
 /** The body may be in block memory. Replication reads each block once, so it bypasses the cache tiers. */
 async function readPiece(
-  { blocks, checks }: { readonly blocks: BlockStore; readonly checks: Semaphore },
+  { blocks, checks, isOnce }: { readonly blocks: BlockStore; readonly checks: Semaphore; readonly isOnce: boolean },
   block: Outgoing,
   { signal }: CallOptions,
 ): Promise<Piece> {
@@ -139,7 +143,7 @@ async function readPiece(
     // is left to the caller's next attempt.
     const isChecked = block.isSuspect === true && isCodedClass(classId);
     using check = isChecked ? checks.tryAcquire(Math.min(bytes, maxCheckedBytes)) : undefined;
-    const content = await blocks.read({ name, classId, bytes }, check ? reading : { ...reading, range });
+    const content = await blocks.read({ name, classId, bytes }, check ? reading : { ...reading, range, isOnce });
     if (check === undefined) return { size: bytes, body: content };
     using _ = giveAtEnd([content]);
     return { size: bytes, body: copyOf(content.subarray(range.from, range.to)) };

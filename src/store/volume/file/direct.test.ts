@@ -1,7 +1,9 @@
 import { describe, expect, test } from 'vitest';
+import { libc } from '../../../base/os/libc.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { withoutDirect } from '../../disk/faults/without-direct.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
+import { readBlockChunks } from '../read-block.ts';
 import { encodeFrameHeader, frameBytesOf, segmentSeed } from '../segment/format.ts';
 import { storedBytesOf } from '../stored-form.ts';
 import { segmentPath } from './paths.ts';
@@ -77,5 +79,36 @@ describe('a segment written with direct I/O', () => {
       expect(Object.keys(await trial.files())).toContain('00000001.seg');
       expect(Object.keys(await trial.files())).not.toContain('00000002.seg');
     }
+  });
+});
+
+describe.skipIf(libc === undefined)('a large block that is read once (needs the C library)', () => {
+  const blocks = [blockOf(0), blockOf(1, 600_001), blockOf(2, 700_003)];
+
+  async function filled(direct: boolean) {
+    const trial = await Trial.create({}, new MemoryDisk({ direct }));
+    const volume = await trial.open();
+    await Promise.all(blocks.map((block) => volume.put(block)));
+    const readAll = (isOnce: boolean) =>
+      Promise.all(blocks.map(({ address }) => readBlockChunks(volume, address, { isOnce })));
+    return { trial, readAll };
+  }
+
+  test.each([
+    ['bypasses the page cache', true, 2],
+    ['is read as usual from a disk without direct I/O', false, 0],
+  ])('%s', async (_, direct, directReads) => {
+    const { trial, readAll } = await filled(direct);
+    await readAll(false);
+    const opened = trial.schedule.calls.get('open') ?? 0;
+    for (const [at, bytes] of (await readAll(true)).entries())
+      expect(Buffer.concat(blocks[at]?.payload ?? []).equals(bytes)).toBe(true);
+    expect(trial.schedule.calls.get('open')).toBe(opened + directReads);
+  });
+
+  test('is damaged if its frame header is', async () => {
+    const { trial, readAll } = await filled(true);
+    await trial.damage(1, (await trial.bytesOf(1)).lastIndexOf('CSF1') + 8);
+    await expect(readAll(true)).rejects.toMatchObject({ code: 'block.damaged' });
   });
 });

@@ -4,9 +4,12 @@
  */
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
-import { equalBytes } from '../../../base/bytes.ts';
+import { alignUp, equalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { directAlignBytes } from '../../../base/memory/aligned-memory.ts';
 import { type BlockMemory, give, holdDuring } from '../../../base/memory/block-memory.ts';
+import { libc } from '../../../base/os/libc.ts';
+import { KiB } from '../../../base/units.ts';
 import { type BlockAddress, encodeAddress } from '../../../contracts/storage/block-address.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import type { LimitedDisk } from '../../disk/calls.ts';
@@ -22,6 +25,7 @@ import type {
   DeleteOptions,
   ListQuery,
   PutOptions,
+  ReadOptions,
   StatOptions,
   Volume,
   VolumeContents,
@@ -31,7 +35,7 @@ import type { AppendLog } from './append-log.ts';
 import type { Compactor } from './compactor.ts';
 import { type VolumeGuard, volumeGone } from './guard.ts';
 import type { OpenSegments } from './open-segments.ts';
-import { segmentsPath } from './paths.ts';
+import { segmentPath, segmentsPath } from './paths.ts';
 import type { SegmentWatch } from './segment-watch.ts';
 
 export type FileVolumeDependencies = {
@@ -47,7 +51,12 @@ export type FileVolumeDependencies = {
   readonly memory: BlockMemory;
   readonly lock: DiskLock;
   readonly reserveBytes: number;
+  /** Whether the disk supports direct I/O. */
+  readonly canDirect: boolean;
 };
+
+/** For a smaller block, opening its segment again costs more than the copy from the page cache. */
+const minDirectReadBytes = 512 * KiB;
 
 export class FileVolume implements Volume, PageCache {
   readonly pageCache: PageCache = this;
@@ -131,7 +140,7 @@ export class FileVolume implements Volume, PageCache {
     }
   }
 
-  async read(address: BlockAddress, range?: StoredRange, options: CallOptions = {}): Promise<Uint8Array> {
+  async read(address: BlockAddress, range?: StoredRange, options: ReadOptions = {}): Promise<Uint8Array> {
     this.#admit(options);
     assert(range === undefined || (0 <= range.from && range.from <= range.to), 'a range from its start to its end');
     for (;;) {
@@ -319,7 +328,7 @@ export class FileVolume implements Volume, PageCache {
   async #readFrame(
     frame: Frame,
     range: StoredRange | undefined,
-    options: CallOptions,
+    options: ReadOptions,
   ): Promise<Uint8Array | undefined> {
     const { segments, guard, disk, memory } = this.#deps;
     const read = (file: DiskFile) =>
@@ -341,14 +350,33 @@ export class FileVolume implements Volume, PageCache {
    * Reads a whole block and also verifies its frame header. With a damaged header, this process could still find the
    * block, but the next start could not.
    */
-  async #readWhole(file: DiskFile, frame: Frame, { signal }: CallOptions): Promise<Uint8Array> {
-    const into = this.#deps.memory.take(frameHeaderBytes + frame.storedBytes);
-    const bytes = await readInto(file, into, frame.position, { signal });
+  async #readWhole(file: DiskFile, frame: Frame, { signal, isOnce }: ReadOptions): Promise<Uint8Array> {
+    const { memory, canDirect } = this.#deps;
+    const length = frameHeaderBytes + frame.storedBytes;
+    // Block memory is aligned only with the C library.
+    const mayBeDirect = isOnce === true && canDirect && libc !== undefined && length >= minDirectReadBytes;
+    const bytes = await (mayBeDirect && file.cachedRange?.(frame.position, length) === undefined
+      ? this.#readDirectly(frame, length, { signal })
+      : readInto(file, memory.take(length), frame.position, { signal }));
     const seed = segmentSeed(this.identity.incarnation, frame.segment);
     const found = decodeFrameHeader(bytes, { ...frame, seed });
     if (found !== undefined && isSameFrame(found, frame)) return bytes.subarray(frameHeaderBytes);
     give(bytes);
     throw new CopysetError('block.damaged', `the frame at ${frame.position} of segment ${frame.segment} is damaged`);
+  }
+
+  /** The device fills block memory itself, so nothing is copied, and nothing is evicted from the page cache. */
+  async #readDirectly({ segment, position }: Frame, length: number, options: CallOptions): Promise<Uint8Array> {
+    const { disk, memory } = this.#deps;
+    const skipped = position % directAlignBytes;
+    const file = await disk.open(segmentPath(segment), 'read', { ...options, direct: true });
+    try {
+      const into = memory.take(alignUp(skipped + length, directAlignBytes));
+      return (await readInto(file, into, position - skipped, options)).subarray(skipped, skipped + length);
+    } finally {
+      // Closing waits for a read that was aborted, and cannot lose data.
+      void Promise.allSettled([file.close()]);
+    }
   }
 
   /** Whether the frame's segment is in place and has its full length. If not, the ledger is corrected. */

@@ -176,7 +176,8 @@ async function openLocked(options: OpenFileVolume, identity: VolumeIdentity, loc
   const watch = new SegmentWatch({ ...shared, disk: compactionDisk, segments, log });
   const { reserveBytes } = limits;
   const { memory = new BlockMemory({ budgetBytes: 0 }) } = options;
-  return new FileVolume({ ...shared, disk, segments, log, compactor, watch, memory, lock, reserveBytes });
+  const canDirect = writer.direct;
+  return new FileVolume({ ...shared, canDirect, disk, segments, log, compactor, watch, memory, lock, reserveBytes });
 }
 
 /**
