@@ -34,6 +34,8 @@ const blocksAtOnce = 64;
  */
 export async function storeBlock(session: WriteSession, block: Block, options: StoreOptions): Promise<void> {
   const { fetch, signal, isBackground = false, isAbsent } = options;
+  // Blocks arrive one by one, so later each would need its own call of the catalog.
+  await session.protect(block.name, { signal });
   if (isAbsent !== true && (await adopt(session, block, options))) return;
   using arrived = await fetch(block).catch(blameSource);
   await session.writeSealed(arrived.seal(session.classId), { signal, isBackground });

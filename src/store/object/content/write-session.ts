@@ -97,7 +97,7 @@ export class WriteSession {
     const { name } = block.address;
     const { quorum } = this.#placing;
     using _ = isBackground ? await spaceGuard?.claimBlock(block, quorum, options) : undefined;
-    await this.#protect(name, options);
+    await this.protect(name, options);
     const written = await blocks.write(block, { ...options, quorum });
     this.#written.set(name, written);
     if (this.#isFull()) await this.#settle(options);
@@ -123,7 +123,7 @@ export class WriteSession {
   }
 
   async #tryKeep(ref: BlockRef, quorum: number | undefined, options: CallOptions): Promise<boolean> {
-    await this.#protect(ref.name, options);
+    await this.protect(ref.name, options);
     const kept = await this.#context.blocks.keep(ref, { ...options, classId: this.classId, quorum });
     if (kept === undefined) return false;
     this.#written.set(ref.name, kept);
@@ -134,7 +134,7 @@ export class WriteSession {
   /** Reuses a block of another record, and verifies it. Resolves when W copies of the block are durable. */
   async adopt(ref: BlockRef, options: CallOptions = {}): Promise<void> {
     const { classId, quorum } = this.#placing;
-    await this.#protect(ref.name, options);
+    await this.protect(ref.name, options);
     this.#written.set(ref.name, await this.#context.blocks.confirm(ref, { ...options, classId, quorum }));
     if (this.#isFull()) await this.#settle(options);
   }
@@ -163,7 +163,8 @@ export class WriteSession {
     }
   }
 
-  async #protect(name: BlockName, options: CallOptions): Promise<void> {
+  /** Takes the block out of the trash, as every write does first. Calls at the same time share a read of the catalog. */
+  async protect(name: BlockName, options: CallOptions): Promise<void> {
     if (this.#protected.has(name)) return;
     await protectBlock(this.#context.kv, { name, classId: this.#placing.classId }, options);
     this.#protected.add(name);
