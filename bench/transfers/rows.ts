@@ -54,16 +54,16 @@ function newCheckpoint(bytes: number, partBytes: number): Checkpoint {
 function clientOf({ endpoints, member }: Store, { cellBytes, partBytes, awsCli }: Options, crc?: Crc) {
   const sources = member ? [member] : endpoints;
   let checkpoint: Checkpoint;
-  const done = (amount: number): Done => ({ amount, parts: amount / partBytes });
+  const counted = (amount: number): Done => ({ amount, parts: amount / partBytes });
   return {
     renew: async () => {
       checkpoint = newCheckpoint(cellBytes, partBytes);
       if (awsCli) await writeFiles({ ...awsCli, endpoints, checkpoint });
     },
     save: () =>
-      (awsCli ? saveFiles({ ...awsCli, endpoints, checkpoint }) : save(endpoints, checkpoint, crc)).then(done),
+      (awsCli ? saveFiles({ ...awsCli, endpoints, checkpoint }) : save(endpoints, checkpoint, crc)).then(counted),
     load: () =>
-      (awsCli ? loadFiles({ ...awsCli, endpoints: sources, checkpoint }) : load(sources, checkpoint)).then(done),
+      (awsCli ? loadFiles({ ...awsCli, endpoints: sources, checkpoint }) : load(sources, checkpoint)).then(counted),
   };
 }
 

@@ -22,12 +22,12 @@ type Arithmetic = {
   readonly type: 'i32' | 'v128';
   readonly lanes: number;
   readonly add: string;
-  prepare(group: number): string;
+  readonly prepare: (group: number) => string;
   /** Returns the sum of a step's constant and a word of the input. */
-  input(group: number, word: number, step: number): string;
+  readonly input: (group: number, word: number, step: number) => string;
   /** Adds the function of a round to `sum`. As little as possible depends on `b`, which is the newest value. */
-  mix(round: number, sum: string, values: readonly string[]): string;
-  rotate(value: string, bits: number): string;
+  readonly mix: (round: number, sum: string, values: readonly string[]) => string;
+  readonly rotate: (value: string, bits: number) => string;
 };
 
 const scalars: Arithmetic = {
@@ -114,6 +114,6 @@ export const md5Text = `(module
   (data (i32.const ${sinesAt}) "${[...sineVectors].map((byte) => `\\${byte.toString(16).padStart(2, '0')}`).join('')}")
   ${each(scalarLanes, (at) => functionOf(scalars, at + 1))}
   ${functionOf(vectors, maxLanes / vectors.lanes)}
-  (func (export "run") (param $lanes i32) (param $bytes i32) 
+  (func (export "run") (param $lanes i32) (param $bytes i32)
     ${each(scalarLanes, (at) => runUpTo(at + 1))}
     ${runUpTo(maxLanes)}))`;

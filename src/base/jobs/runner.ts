@@ -256,7 +256,8 @@ class RunningJob implements BackgroundJob {
   }
 
   #noteResult(result: unknown): void {
-    if (result instanceof Rest) this.#rest = { ...result, untilMs: this.#deps.clock.monotonicMs() + maxRestMs };
+    if (result instanceof Rest)
+      this.#rest = { lasts: result.lasts, untilMs: this.#deps.clock.monotonicMs() + maxRestMs };
   }
 
   #noteProgress(): void {

@@ -83,7 +83,7 @@ export function readInto(
   onBytes: (bytes: Uint8Array) => boolean,
   nextBuffer?: () => Uint8Array | undefined,
 ): void {
-  type Handle = { useUserBuffer?(memory: Uint8Array): void; onread(): unknown };
+  type Handle = { useUserBuffer?(memory: Uint8Array): void; onread: () => unknown };
   const symbols = Object.getOwnPropertySymbols(socket);
   const [buffer, callback] = ['kBuffer', 'kBufferCb'].map((name) => symbols.find((it) => it.description === name));
   const { _handle: handle } = socket as { _handle?: Handle | null };

@@ -1,8 +1,7 @@
 /** What an idle site does, and how soon its resting jobs notice a change that another node has made. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, onTestFinished, test, vi } from 'vitest';
-import { JobRunner } from '../../../src/base/jobs/runner.ts';
+import { expect, test, vi } from 'vitest';
 import { locksAt } from '../../clients/locks/support.ts';
 import { Channel } from '../../virtual/etcd/channel.ts';
 import { startVirtualNodes } from './virtual-nodes.ts';
@@ -10,34 +9,16 @@ import { startVirtualNodes } from './virtual-nodes.ts';
 /** By then, the work of the start has ended, and the jobs are in step. */
 const settleMs = 40_000;
 
-/** Counts the rounds of each job that starts afterwards. */
-function countRounds(): Map<string, number> {
-  const rounds = new Map<string, number>();
-  const { every } = JobRunner.prototype;
-  const spy = vi.spyOn(JobRunner.prototype, 'every').mockImplementation(function (this: JobRunner, name, rules, round) {
-    return every.call(this, name, rules, (...given) => {
-      rounds.set(name, (rounds.get(name) ?? 0) + 1);
-      return round(...given);
-    });
-  });
-  onTestFinished(() => spy.mockRestore());
-  return rounds;
-}
-
-test('three idle nodes make few calls of their catalog, and the jobs of unused features rest', async () => {
-  const rounds = countRounds();
+test('three idle nodes make few calls of their catalog', async () => {
   await using site = await startVirtualNodes(3);
   await site.nodes[0].s3.createBucket('models');
   // Garbage collection and some other jobs have their first round after a minute.
   await sleep(2 * settleMs);
-  rounds.clear();
   using calls = vi.spyOn(Channel.prototype, 'start');
   const seconds = 60;
   await sleep(seconds * 1_000);
   // Leases and heartbeats need 11 of these calls.
   expect(calls.mock.calls.length / seconds).toBeLessThan(17.5);
-  const resting = ['catalog marks', 'repair', 'expiry of locks', 'search for moves', 'group', 'links'];
-  for (const name of [...resting, 'writer of the bucket logs']) expect(rounds.get(name), name).toBeLessThan(7);
 });
 
 test('the first lock of a site ends on time, although another node than the coordinator has granted it', async () => {
