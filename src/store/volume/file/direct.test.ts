@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { CopysetError } from '../../../base/errors.ts';
 import { libc } from '../../../base/os/libc.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { withoutDirect } from '../../disk/faults/without-direct.ts';
@@ -104,6 +105,14 @@ describe.skipIf(libc === undefined)('a large block that is read once (needs the 
     for (const [at, bytes] of (await readAll(true)).entries())
       expect(Buffer.concat(blocks[at]?.payload ?? []).equals(bytes)).toBe(true);
     expect(trial.schedule.calls.get('open')).toBe(opened + directReads);
+  });
+
+  test('is read from the open segment if the process can open no more files', async () => {
+    const { trial, readAll } = await filled(true);
+    await readAll(false);
+    const error = new CopysetError('disk.io', 'too many open files', { details: { errno: 'EMFILE' } });
+    trial.disk.open = () => Promise.reject(error);
+    expect((await readAll(true)).map(({ byteLength }) => byteLength)).toEqual([1000, 600_001, 700_003]);
   });
 
   test('is damaged if its frame header is', async () => {

@@ -5,7 +5,7 @@
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { alignUp, equalBytes } from '../../../base/bytes.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { directAlignBytes } from '../../../base/memory/aligned-memory.ts';
 import { type BlockMemory, give, holdDuring } from '../../../base/memory/block-memory.ts';
 import { libc } from '../../../base/os/libc.ts';
@@ -355,9 +355,9 @@ export class FileVolume implements Volume, PageCache {
     const length = frameHeaderBytes + frame.storedBytes;
     // Block memory is aligned only with the C library.
     const mayBeDirect = isOnce === true && canDirect && libc !== undefined && length >= minDirectReadBytes;
-    const bytes = await (mayBeDirect && file.cachedRange?.(frame.position, length) === undefined
-      ? this.#readDirectly(frame, length, { signal })
-      : readInto(file, memory.take(length), frame.position, { signal }));
+    const isDirect = mayBeDirect && file.cachedRange?.(frame.position, length) === undefined;
+    const direct = isDirect ? await this.#readDirectly(frame, length, { signal }) : undefined;
+    const bytes = direct ?? (await readInto(file, memory.take(length), frame.position, { signal }));
     const seed = segmentSeed(this.identity.incarnation, frame.segment);
     const found = decodeFrameHeader(bytes, { ...frame, seed });
     if (found !== undefined && isSameFrame(found, frame)) return bytes.subarray(frameHeaderBytes);
@@ -365,11 +365,15 @@ export class FileVolume implements Volume, PageCache {
     throw new CopysetError('block.damaged', `the frame at ${frame.position} of segment ${frame.segment} is damaged`);
   }
 
-  /** The device fills block memory itself, so nothing is copied, and nothing is evicted from the page cache. */
-  async #readDirectly({ segment, position }: Frame, length: number, options: CallOptions): Promise<Uint8Array> {
+  /**
+   * The device fills block memory itself, so nothing is copied, and nothing is evicted from the page cache. Returns
+   * undefined if the segment cannot be opened again. That says nothing about the copy: the process may be out of files.
+   */
+  async #readDirectly({ segment, position }: Frame, length: number, options: CallOptions) {
     const { disk, memory } = this.#deps;
     const skipped = position % directAlignBytes;
-    const file = await disk.open(segmentPath(segment), 'read', { ...options, direct: true });
+    const file = await disk.open(segmentPath(segment), 'read', { ...options, direct: true }).catch(throwIfBug);
+    if (!file) return undefined;
     try {
       const into = memory.take(alignUp(skipped + length, directAlignBytes));
       return (await readInto(file, into, position - skipped, options)).subarray(skipped, skipped + length);
