@@ -9,9 +9,11 @@ import {
   versionCodec,
   versionKey,
 } from '../../../src/store/catalog/records/version.ts';
+import { trashBlocks } from '../../../src/store/catalog/trash.ts';
 import type { MemoryVolume } from '../../../src/store/volume/memory/memory-volume.ts';
 import type { Volume } from '../../../src/store/volume/volume.ts';
-import { countRecords } from './checks.ts';
+import { deleteBlock } from '../../support/delete-block.ts';
+import { countBlocks, countRecords } from './checks.ts';
 import { contentOf, type Story, tell } from './story.ts';
 import { putObject } from './workload.ts';
 import { bucket } from './world.ts';
@@ -95,4 +97,43 @@ test('a block arrives although a volume wrongly claims to have it', () =>
     await sites.inSync('b');
     expect(claimed).toHaveLength(1);
     expect(await sites.read('b', 'key')).toEqual(contentOf('key'));
+  }));
+
+test.each([100, 100_000])('a block that the source has lost is used although it seemed absent (%i bytes)', (bytes) =>
+  tell({}, async (sites) => {
+    await sites.replicate('b');
+    await sites.put('original', bytes);
+    await sites.inSync('b');
+    sites.network.isolated.add('b');
+    await putObject(sites.store(), 'twin', contentOf('original', bytes));
+    for (const volume of sites.site('a').disks.volumes.values())
+      for (const { address } of await volume.list({ limit: 1_000 })) await deleteBlock(volume, address);
+    const hasCopies: Volume['hasCopies'] = async (addresses) => addresses.map(() => false);
+    Object.assign(replicaOf(sites).volume, { hasCopies });
+    sites.network.isolated.clear();
+    await sites.until('the version has arrived', () => sites.keys('b').includes('twin'));
+    expect(await sites.read('b', 'twin')).toEqual(contentOf('original', bytes));
+  }),
+);
+
+test('a block leaves the trash before it arrives, and survives the passes that run meanwhile', () =>
+  tell({}, async (sites) => {
+    await sites.replicate('b');
+    await sites.inSync('b');
+    sites.network.isolated.add('b');
+    await sites.put('key', 2_000);
+    const { blocks, classId } = present(versionsIn(sites, 'a')[0], 'the version');
+    const names = blocks.map(({ name }) => name).toSorted();
+    const trash = names.map((name) => ({ name, classId }));
+    expect(await trashBlocks(replicaOf(sites).context.kv, trash, 0)).toBe(2);
+    sites.network.bytesPerSecond = 200;
+    sites.network.isolated.clear();
+    await sites.until('the trash is empty', () => countRecords(sites.site('b'), 'trash') === 0);
+    await sites.clock.sleep(1_000);
+    expect(countBlocks(sites.site('b'))).toBe(0);
+    await sites.collect('b');
+    await sites.inSync('b');
+    await sites.collect('b');
+    sites.network.isolated.add('a');
+    expect(await sites.read('b', 'key')).toEqual(contentOf('key', 2_000));
   }));

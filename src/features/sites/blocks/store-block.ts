@@ -20,7 +20,7 @@ export type StoreOptions = CallOptions & {
   readonly memory?: Semaphore | undefined;
   /** The write fails with `disk.full` rather than take the space that is kept for clients. */
   readonly isBackground?: boolean;
-  /** The volumes have just said that they lack the block, so there is nothing to read. */
+  /** The volumes have just said that they lack the block, so it is read only if the source has lost it. */
   readonly isAbsent?: boolean;
   /** This site has verified the block recently. It is not read again if a write quorum still has it. */
   readonly isVerified?: boolean;
@@ -37,7 +37,14 @@ export async function storeBlock(session: WriteSession, block: Block, options: S
   // Blocks arrive one by one, so later each would need its own call of the catalog.
   await session.protect(block.name, { signal });
   if (isAbsent !== true && (await adopt(session, block, options))) return;
-  using arrived = await fetch(block).catch(blameSource);
+  using arrived = await fetch(block).catch(async (error: unknown) => {
+    // The hint misses copies on volumes that were not asked, and these may be the last ones.
+    const isLostInSource = isCopysetError(error, 'block.unavailable', 'block.damaged');
+    return isAbsent === true && isLostInSource && (await adopt(session, block, options))
+      ? undefined
+      : blameSource(error);
+  });
+  if (arrived === undefined) return;
   await session.writeSealed(arrived.seal(session.classId), { signal, isBackground });
 }
 
