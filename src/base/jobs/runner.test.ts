@@ -230,3 +230,10 @@ test('a job that measures time keeps its full pauses, and gets in step only whil
   expect(working.pauses()).toEqual([1_020, 1_020, 1_020]);
   expect(askedAtMs).toEqual([1_000, 2_000, 3_000]);
 });
+
+test('a job keeps its full pauses only while its timeout is running', async () => {
+  const { clock, start, pass } = setUp();
+  const job = start({ measuresTime: () => clock.monotonicMs() < 2_000 }, () => clock.sleep(20));
+  await pass(4_500);
+  expect(job.pauses()).toEqual([1_020, 1_020, 960, 1_000]);
+});

@@ -25,9 +25,10 @@ export type JobRules = {
   readonly isUrgent?: boolean;
   /**
    * Set this if rounds wait for a timeout of a few pauses. The pauses are then not shortened unless the job rests,
-   * because the timeout would often end just after a round, and be noticed a whole pause later.
+   * because the timeout would often end just after a round, and be noticed a whole pause later. A function says
+   * whether a timeout is running now.
    */
-  readonly measuresTime?: boolean;
+  readonly measuresTime?: boolean | (() => boolean);
   /** `status` has a more specific issue for the failures of this job, so the runner only logs them. */
   readonly hasOwnIssue?: boolean;
   /** Set if a round runs until it fails. A minute of progress then counts as a success. */
@@ -296,7 +297,8 @@ class RunningJob implements BackgroundJob {
   async #pause(ms: number): Promise<void> {
     if (this.#isWoken) return;
     const { clock, ticks, rules } = this.#deps;
-    const isExact = this.#failures !== undefined || (rules.measuresTime === true && this.#rest === undefined);
+    const measuresTime = typeof rules.measuresTime === 'function' ? rules.measuresTime() : rules.measuresTime;
+    const isExact = this.#failures !== undefined || (measuresTime === true && this.#rest === undefined);
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#endPause = resolve;
     const cancel = (isExact ? clock : ticks).timer(ms, resolve);

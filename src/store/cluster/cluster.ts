@@ -255,9 +255,10 @@ export class Cluster {
       await this.#copiedVolumes.round({ ...this.#options, membership: this.#membership, storage });
     };
     this.#lostNodes = lostNodes;
+    const measuresTime = () => lostNodes.absences.length > 0;
     this.#watching = runner.every(
       'node monitor',
-      { on: 'every-node', withOldCatalog: 'run', pauseMs: lostNodesPauseMs, isUrgent: true },
+      { on: 'every-node', withOldCatalog: 'run', pauseMs: lostNodesPauseMs, isUrgent: true, measuresTime },
       round,
     );
   }

@@ -115,7 +115,9 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
   await positions.opened(storage.registry.local(), call);
   const sharedDisks = await startSpreading(options, runner, call);
   const adopting = { storage, directory, positions, places, node: duties.node };
-  const monitoringVolumes = runner.every('volume monitor', { ...urgent, pauseMs: monitorPauseMs }, ({ signal }) =>
+  const isInGrace = () => storage.registry.holding().some(({ isOffline }) => isOffline);
+  const monitorRules = { ...urgent, pauseMs: monitorPauseMs, measuresTime: isInGrace };
+  const monitoringVolumes = runner.every('volume monitor', monitorRules, ({ signal }) =>
     monitorVolumes({ ...options, volumeMonitor, positions }, signal),
   );
   const repairing = startRepairing(options, runner);

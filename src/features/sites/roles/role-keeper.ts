@@ -64,8 +64,10 @@ export class RoleKeeper {
     if (hold === 'restored') return;
     if (home !== self || standby === undefined || standby.state === 'behind' || !releasesLostStandby(bucket.sites))
       return;
-    start('check of the standby', { on: 'coordinator', pauseMs: () => reports.periodMs }, (options) =>
-      checkStandby({ deps, bucket, site: standby.site }, reports, options),
+    start(
+      'check of the standby',
+      { on: 'coordinator', pauseMs: () => reports.periodMs, measuresTime: true },
+      (options) => checkStandby({ deps, bucket, site: standby.site }, reports, options),
     );
   }
 
