@@ -49,6 +49,9 @@ test('a new home that has applied a part of a batch passes it on to a replica fr
     sites.site('c').crash();
     await sendPartOfBatch(sites, 'last');
     sites.home.crash();
+    // Site b may have received the rest of the batch already, and would go on to apply it.
+    sites.site('b').crash();
+    await sites.site('b').start();
     await sites.site('c').start();
     await sites.replication('b').takeOver(bucket, { force: true });
     const survivors = sites.keys('b').filter((key) => key.startsWith('last'));
