@@ -180,8 +180,8 @@ async function awaitBackup({ timeline }: World, node: Node) {
   return backup;
 }
 
-/** Restores the site's own bucket from its last good backup. The store must be healthy. */
-export async function checkBackup(world: World, node: Node): Promise<void> {
+/** Restores the site's own bucket from its last good backup, at one of the `restorers`. The store must be healthy. */
+export async function checkBackup(world: World, node: Node, restorers: readonly Node[]): Promise<void> {
   const { timeline } = world;
   const bucket = localBucketOf(node.site);
   let backup = await awaitBackup(world, node);
@@ -195,15 +195,16 @@ export async function checkBackup(world: World, node: Node): Promise<void> {
   const objects = objectsOf(world, bucket, asOfMs);
   timeline.count('check: a backup with objects', objects.length > 0);
   if (objects.length === 0) return;
-  const line = `copyset backup restore ${url} s3://${bucket} --into restored`;
+  const into = `restored-${node.site}`;
+  const line = `copyset backup restore ${url} s3://${bucket} --into ${into}`;
   // Even the restore of a small bucket reads all records of the snapshot.
   const timeoutMs = world.plan.longMinutes === undefined ? 120_000 : 15 * 60_000;
-  const isRestored = await insist(
-    20_000,
-    async () => hasRestored(await runLine(world, node, line, timeoutMs)) || undefined,
-  );
-  if (!isRestored) return timeline.report('status', `${node.name} reports a good backup, which cannot be restored.`);
-  const session = sessionAt(world, node, 'restored');
+  const restorer = await insist(20_000, async () => {
+    for (const each of restorers) if (hasRestored(await runLine(world, each, line, timeoutMs))) return each;
+    return undefined;
+  });
+  if (!restorer) return timeline.report('status', `${node.name} reports a good backup, which cannot be restored.`);
+  const session = sessionAt(world, restorer, into);
   const where = `in the backup of ${node.site}, which is said to be from ${timeOf(asOfMs)}`;
   for (const object of objects) {
     const isPresent = await insist(20_000, () => session.exists(object));

@@ -70,7 +70,8 @@ export async function audit(world: World, random: Random): Promise<void> {
   for (const { node } of views) {
     const fresh = await node.status();
     if (fresh !== undefined) await checkWatermarks(world, node, fresh);
-    await checkBackup(world, node);
+    // Only the active site of a protected pair restores buckets.
+    await checkBackup(world, node, world.deployment.plan.isProtectedPair ? views.map((view) => view.node) : [node]);
   }
   for (const view of views) await checkWritable(world, view, random);
   await checkIsolation(world, copies, views, random);
