@@ -111,6 +111,10 @@ async function measureRow(
     const load = { program: loadProgram(cacheFolder()), under: [], planFolder: folder, print: console.error };
     const awsCli = options.awsProgram === undefined ? undefined : { program: options.awsProgram, folder };
     const cell = await row.work.prepare(store, { ...options, ...load, awsCli });
+    return { name, store, cell, samples: [] as Sample[] };
+  });
+  // MinIO comes last, which gives its nodes time. Right after their start, they sometimes refuse a part.
+  for (const { name, cell } of running) {
     // MinIO has no compiler, and small requests have a warm-up of their own.
     const warmUps = name !== peerName && row.work.kind === 'bytes' ? options.warmUps : 1;
     for (let round = 0; round < warmUps; round++) {
@@ -118,8 +122,7 @@ async function measureRow(
       await cell.before?.();
       await cell.run();
     }
-    return { name, store, cell, samples: [] as Sample[] };
-  });
+  }
   for (let round = 0; round < options.repeats; round++) {
     for (const { store, cell, samples } of running) {
       options.signal.throwIfAborted();
