@@ -163,7 +163,7 @@ export class WriteSession {
     }
   }
 
-  /** Takes the block out of the trash, as every write does first. Calls at the same time share a read of the catalog. */
+  /** Takes the block out of the trash, as every write does first. Concurrent calls share a read of the catalog. */
   async protect(name: BlockName, options: CallOptions): Promise<void> {
     if (this.#protected.has(name)) return;
     await protectBlock(this.#context.kv, { name, classId: this.#placing.classId }, options);
