@@ -108,7 +108,8 @@ function codesOf({ name }: AnyOperation): DocumentCodes {
 }
 
 describe('a malformed document', () => {
-  test.concurrent.each(takingDocuments.map(byName))('%s', (_, route) => attack(route, documentDefects(codesOf(route))));
+  // Many large documents at once compete for the server, which on a busy machine answers some with SlowDown.
+  test.each(takingDocuments.map(byName))('%s', (_, route) => attack(route, documentDefects(codesOf(route))));
 });
 
 describe('a client that disconnects', () => {
