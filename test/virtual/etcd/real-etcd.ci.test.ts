@@ -5,7 +5,7 @@ import { utf8 } from '../../../src/base/bytes.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { pick, type Random, seededRandom } from '../../../src/base/random.ts';
 import { decodeWatchAnswer, type WatchAnswer } from '../../../src/store/kv/etcd/answers.ts';
-import { Endpoint, generated } from '../../../src/store/kv/etcd/endpoint.ts';
+import { Endpoint } from '../../../src/store/kv/etcd/endpoint.ts';
 import {
   type CompareSchema,
   KV,
@@ -98,7 +98,7 @@ test('the model answers as etcd does', async ({ skip }) => {
   const model = new Member(tester, settingsOf([...identity, ...limits]), new DataFile('/model'));
   const errors = new Set<string>();
   const compare = async (method: DescMethod, request: object) => {
-    const calling = real.call({ ...generated(method), decode: (bytes) => bytes }, { ...request });
+    const calling = real.call({ method, decode: (bytes) => bytes }, { ...request });
     const expected = await calling.catch((error: Error) => error.cause as GrpcError);
     const shown = toJsonString(method.input, create(method.input, { ...request })).slice(0, 2_000);
     expect(essenceOf(method, await askModel(model, method, request)), shown).toEqual(essenceOf(method, expected));

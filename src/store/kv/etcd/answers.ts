@@ -192,5 +192,5 @@ function readNumber(reader: BinaryReader): number {
   return Number(reader.int64());
 }
 
-export const numberTag = (field: number) => field << 3;
-export const bytesTag = (field: number) => (field << 3) | 2;
+const numberTag = (field: number) => field << 3;
+const bytesTag = (field: number) => (field << 3) | 2;

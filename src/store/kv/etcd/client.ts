@@ -25,13 +25,12 @@ import { type Damage, Exclusions } from './exclusions.ts';
 import { Cluster, KV } from './generated/rpc_pb.js';
 import { type Member, refuseOtherConnection, transact } from './member.ts';
 import { Referee } from './referee.ts';
-import type { Transaction } from './requests.ts';
 import { Restarts } from './restarts.ts';
 import { Route } from './route.ts';
 import { pageTimeoutMs } from './scan.ts';
 import { Sources } from './sources.ts';
 import { Survey, type SurveyOptions } from './survey.ts';
-import { readOf } from './transaction.ts';
+import { readOf, type Transaction } from './transaction.ts';
 
 export type VerifiedPage = Page & Header;
 

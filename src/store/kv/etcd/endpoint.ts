@@ -72,21 +72,16 @@ type Method<I extends DescMessage, O extends DescMessage> = {
   readonly output: O;
 };
 
-/** A method, with the functions that encode its requests and decode its answers. */
-type Call<Request, Answer> = {
-  readonly method: Method<DescMessage, DescMessage>;
-  readonly encode: (request: Request) => Uint8Array;
+/** A method, and the function that decodes its answers. */
+type Call<I extends DescMessage, Answer> = {
+  readonly method: Method<I, DescMessage>;
   readonly decode: (bytes: Uint8Array) => Answer;
 };
 
 export function generated<I extends DescMessage, O extends DescMessage>(
   method: Method<I, O>,
-): Call<MessageInitShape<I>, MessageShape<O>> {
-  return {
-    method,
-    encode: (request) => toBinary(method.input, create(method.input, request)),
-    decode: (bytes) => fromBinary(method.output, bytes),
-  };
+): Call<I, MessageShape<O>> {
+  return { method, decode: (bytes) => fromBinary(method.output, bytes) };
 }
 
 /**
@@ -154,9 +149,9 @@ export class Endpoint {
   }
 
   /** Sends a call. If the token has expired, logs in again and repeats the call once. */
-  async call<Request, Answer>(
-    call: Call<Request, Answer>,
-    request: NoInfer<Request>,
+  async call<I extends DescMessage, Answer>(
+    call: Call<I, Answer>,
+    request: MessageInitShape<I>,
     options: Sending = {},
   ): Promise<Answer> {
     const metadata = await this.#metadata(options);
@@ -279,9 +274,9 @@ export class Endpoint {
     }
   }
 
-  async #send<Request, Answer>(
-    call: Call<Request, Answer>,
-    { request, metadata }: { readonly request: NoInfer<Request>; readonly metadata: Metadata },
+  async #send<I extends DescMessage, Answer>(
+    call: Call<I, Answer>,
+    { request, metadata }: { readonly request: MessageInitShape<I>; readonly metadata: Metadata },
     options: Sending,
   ): Promise<Answer> {
     throwIfAborted(options.signal);
@@ -290,8 +285,8 @@ export class Endpoint {
     using expiry = deadline(clock, options.timeoutMs ?? callTimeoutMs, `etcd's ${call.method.name}`, options);
     const { signal } = expiry;
     try {
-      const { method, encode, decode } = call;
-      const message = asBuffer(encode(request));
+      const { method, decode } = call;
+      const message = asBuffer(toBinary(method.input, create(method.input, request)));
       return decode(plainBytes(await unary(this.#channel, pathOf(method), { message, metadata, signal })));
     } catch (error) {
       void this.#renewCredentials();

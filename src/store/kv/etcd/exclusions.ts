@@ -10,9 +10,8 @@ import type { Revision } from '../kv.ts';
 import type { DatabaseMember } from '../members.ts';
 import { type Answer, type EtcdRecord, orDamage, type Read, verifiedRecords } from './answers.ts';
 import { type Member, transact } from './member.ts';
-import type { Transaction } from './requests.ts';
 import type { Survey } from './survey.ts';
-import { cutLog, deleteOf, type KeySpace, putOf, readOf } from './transaction.ts';
+import { cutLog, deleteOf, type KeySpace, putOf, readOf, type Transaction } from './transaction.ts';
 
 export type Damage = NonNullable<DatabaseMember['damage']>;
 

@@ -3,12 +3,12 @@ import { CopysetError } from '../../../base/errors.ts';
 import { type Answer, decodeAnswer } from './answers.ts';
 import type { Endpoint, Sending } from './endpoint.ts';
 import { KV } from './generated/rpc_pb.js';
-import { encodeTransaction, type Transaction } from './requests.ts';
+import type { Transaction } from './transaction.ts';
 
 /** A member's id in hexadecimal, its endpoint, and the number of the connection that was checked to lead to it. */
 export type Member = { readonly id: string; readonly endpoint: Endpoint; readonly connection: number };
 
-export const transactionCall = { method: KV.method.txn, encode: encodeTransaction, decode: decodeAnswer };
+export const transactionCall = { method: KV.method.txn, decode: decodeAnswer };
 
 export async function transact(member: Member, transaction: Transaction, sending: Sending): Promise<Answer> {
   const answer = await member.endpoint.call(transactionCall, transaction, sending);

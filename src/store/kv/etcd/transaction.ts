@@ -7,6 +7,7 @@
  * allows only one write per key. No commit in a group may therefore read or write a key that another commit in the
  * group writes. All commits of a group get the same revision.
  */
+import type { MessageInitShape } from '@bufbuild/protobuf';
 import { present } from '../../../base/assert.ts';
 import { asBuffer, concatBytes, emptyBytes, equalBytes, prefixEnd, utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
@@ -15,9 +16,22 @@ import { withChecksum } from '../checksum.ts';
 import { mapKey } from '../draft.ts';
 import type { Commit, CommitResult, Entry, Expectation, Revision } from '../kv.ts';
 import { type Answer, type EtcdRecord, orDamage, type Range, type Read, verifiedRecords, zeroKey } from './answers.ts';
-import { Compare_CompareResult, Compare_CompareTarget } from './generated/rpc_pb.js';
+import {
+  Compare_CompareResult,
+  Compare_CompareTarget,
+  type CompareSchema,
+  type RequestOpSchema,
+} from './generated/rpc_pb.js';
 import { encodeHead, encodeSum, sumOfKeys } from './key-sums.ts';
-import type { Compare, RequestOp, Transaction } from './requests.ts';
+
+type Compare = MessageInitShape<typeof CompareSchema>;
+type RequestOp = MessageInitShape<typeof RequestOpSchema>;
+
+export type Transaction = {
+  readonly compare?: Compare[];
+  readonly success: RequestOp[];
+  readonly failure?: RequestOp[];
+};
 
 /**
  * The default of etcd's `--max-txn-ops`. It limits the operations of the outer transaction plus those of the largest

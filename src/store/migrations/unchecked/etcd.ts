@@ -18,7 +18,6 @@ import type { EtcdKvOptions } from '../../kv/etcd/etcd-kv.ts';
 import { KV } from '../../kv/etcd/generated/rpc_pb.js';
 import { isUnchecked, layoutReads } from '../../kv/etcd/layout.ts';
 import { transactionCall } from '../../kv/etcd/member.ts';
-import type { Transaction } from '../../kv/etcd/requests.ts';
 import { readSpace } from '../../kv/etcd/space.ts';
 import {
   boundaryEffects,
@@ -27,6 +26,7 @@ import {
   KeySpace,
   putOf,
   readOf,
+  type Transaction,
   unchangedSince,
 } from '../../kv/etcd/transaction.ts';
 import type { Entry, RangeQuery, RangeResult, Revision } from '../../kv/kv.ts';
