@@ -20,8 +20,8 @@ import { allocateAlignedShared, directAlignBytes, discardEnd, restoreHugePages }
 /** Smaller buffers are ordinary memory, unless the caller asks for shared memory. */
 const minPooledBytes = 64 * 1024;
 
-/** The time between two calls of `trim`. */
-export const trimPauseMs = 2_000;
+/** The time between two calls of `trim`. It bridges the pauses between the files of a checkpoint. */
+export const trimPauseMs = 15_000;
 
 /** Tests overwrite freed memory, so that a use after `give` produces wrong bytes every time. */
 const poisonsByDefault = () => process.env.COPYSET_POISON_MEMORY === '1';
