@@ -101,7 +101,11 @@ const firstDownloads: Work = {
 
 const idling: Work = {
   kind: 'seconds',
-  prepare: async (_, { cellMs }) => ({ run: () => wait(5 * cellMs, { amount: (5 * cellMs) / 1000 }) }),
+  prepare: async ({ mainThreads }, { cellMs }) => {
+    // Some jobs have their first round after a minute, and the compiler needs as long.
+    if (mainThreads.length > 0) await wait(40 * cellMs);
+    return { run: () => wait(5 * cellMs, { amount: (5 * cellMs) / 1000 }) };
+  },
 };
 
 /** These requests have a Content-Length and no checksum, so the server computes its default checksum. */
