@@ -56,7 +56,7 @@ export type Round = (call: { readonly signal: AbortSignal }, control: RoundContr
  * After each pause, the runner asks `lasts` whether the reason for the rest still holds. It tests a state and not an
  * event, so no change can be missed, and work begins as early as without a rest. It should make only small reads, and
  * all at once, so that the resting jobs share one call of the catalog. If it rejects, a round follows. Without `lasts`,
- * whoever causes work must wake the job.
+ * the code that creates work must wake the job.
  */
 export class Rest {
   readonly lasts: ((call: CallOptions) => Promise<boolean>) | undefined;

@@ -15,7 +15,7 @@ type Tick = { readonly actions: Set<() => void>; readonly cancel: () => void };
 
 export class Ticks {
   readonly #clock: Clock;
-  /** The ticks that somebody waits for, by their monotonic time. */
+  /** The scheduled ticks, by their monotonic time. */
   readonly #pending = new Map<number, Tick>();
 
   constructor(clock: Clock) {

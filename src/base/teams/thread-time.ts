@@ -124,7 +124,7 @@ class ThreadTime {
     return this.#hasAllowance(this.#accountOf(team));
   }
 
-  /** Whether the thread has lately served nothing but this tenant's large uploads, so that nobody needs it soon. */
+  /** Whether the thread has lately served only this tenant's large uploads, so a long turn delays no other request. */
   isUndisturbed(team: string): boolean {
     const isCalm = this.#nowMs - this.#disturbedAtMs >= disturbedMs && this.#iterationsSinceConnection >= 2;
     return isCalm && this.#latestTenant?.team === team;

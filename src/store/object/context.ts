@@ -112,7 +112,7 @@ export type ObjectContext = {
   /** The cache of manifest nodes. If this is undefined, every read fetches the manifest again. */
   readonly nodes?: ManifestNodes | undefined;
   /** If this is undefined, every part reads the record of its upload. */
-  readonly recentUploads?: RecentUploads | undefined;
+  readonly recentUploads: RecentUploads;
   /** Without them, only SSE-C encrypts objects. */
   readonly keys?: KeySources | undefined;
   /** The names of the webhooks to which buckets may send events. */

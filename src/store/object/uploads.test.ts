@@ -231,7 +231,7 @@ describe('a completion just before its commit', () => {
 
 describe('an upload that this node remembers', () => {
   const isGone = { code: 'not_found', details: { what: 'upload' } };
-  const otherNode = () => createObjectStore({ ...storage.context, recentUploads: undefined });
+  const otherNode = () => createObjectStore({ ...storage.context, recentUploads: new RecentUploads(systemClock) });
   const unwanted = (): Body => ({ ...bodyOf(piece(1)), seal: () => Promise.reject(new Error('the body was read')) });
 
   test('costs two calls of the catalog for each part, and six for its beginning and its end', async () => {

@@ -83,7 +83,7 @@ export async function createUpload(
     const record = { ...upload, startedAtMs, bucketId, classId: classOf(bucket.record), encryption, isLogged };
     const added = await addUpload(context.kv, { bucket, upload: record, stamps: context.stamps }, options);
     if (added === undefined) continue;
-    context.recentUploads?.remember(added);
+    context.recentUploads.remember(added);
     return upload.id;
   }
   throw new CopysetError('conflict', `bucket ${path.bucket} changed ${maxAttempts} times during one request`);
@@ -146,7 +146,7 @@ export async function recordPart(
     return await storePart(context, path, write, options);
   } catch (error) {
     // The upload may have ended, and its next part is then refused before the body.
-    context.recentUploads?.forget(path.id);
+    context.recentUploads.forget(path.id);
     throw error;
   }
 }
@@ -180,7 +180,7 @@ async function storePart(
         (guard) => putPart(kv, { bucket, upload, stamps, part, guard }, call),
         committing,
       );
-      context.recentUploads?.remember(open);
+      context.recentUploads.remember(open);
       return { ...partInfo(part), encryption: encryptionInfo(upload.record.encryption) };
     },
     options,
@@ -241,7 +241,7 @@ export async function forgetUpload(
   id: UploadId,
   numbers?: readonly number[],
 ): Promise<void> {
-  recentUploads?.forget(id);
+  recentUploads.forget(id);
   await (numbers === undefined ? removeParts(kv, id) : removeNumberedParts(kv, id, numbers)).catch(throwIfBug);
 }
 
@@ -255,7 +255,7 @@ export async function listUploadParts(
   const bucket = (await findBucket(kv, path.bucket, options)).record;
   // A standby's copies of uploads may be outdated.
   if (isPassive(bucket)) requireSiteOfUploads(bucket);
-  const recent = orFinished === true ? context.recentUploads?.find(bucket, path) : undefined;
+  const recent = orFinished === true ? context.recentUploads.find(bucket, path) : undefined;
   let upload: UploadRecord;
   try {
     upload = (recent ?? (await findUpload(kv, bucket, path.key, { ...options, id: path.id }))).record;

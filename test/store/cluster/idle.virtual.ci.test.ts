@@ -1,4 +1,4 @@
-/** What an idle site does, and how soon its resting jobs notice a change that another node has made. */
+/** Counts the catalog calls of an idle site, and checks that resting jobs notice the changes of other nodes in time. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test, vi } from 'vitest';
