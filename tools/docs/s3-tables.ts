@@ -6,7 +6,7 @@ import { refusedHeaders, unsupportedOperations } from '../../src/api/s3/routes.t
 import { markdownTable } from './table.ts';
 
 const targets = { service: '/', bucket: '/bucket', object: '/bucket/key' } as const;
-const bodies = { none: '', document: 'XML', object: 'bytes' } as const;
+const bodies = { none: '', document: 'XML', archive: 'tar', object: 'bytes' } as const;
 
 export function printOperations(): string {
   const real = operations.filter(({ fixedReply }: AnyOperation) => fixedReply === undefined);
@@ -15,7 +15,7 @@ export function printOperations(): string {
     requestOf(operation),
     codeList(operation.query ?? []),
     codeList((operation.headers ?? []).map(withStar)),
-    bodies[operation.body],
+    operation.batchOf && operation.body === 'document' ? 'JSON' : bodies[operation.body],
     codeList([operation.action, ...(operation.versionAction === undefined ? [] : [operation.versionAction])]),
   ]);
   return markdownTable(['operation', 'request', 'query parameters', 'headers', 'body', 'action'], rows);

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { bodyWithOneEntry } from '../../../test/support/batches.ts';
 import { errorCode, startTestS3Api, type TestS3Api } from '../../../test/support/s3-api.ts';
 import type { AccessKey } from '../../store/access/credentials.ts';
 import { changeAccessKey, removeAccessKey } from '../../store/catalog/access-keys.ts';
@@ -16,6 +17,7 @@ function requestFor({ name, level, method, when = {}, additionalPermissions }: A
   const isCopy = name === 'CopyObject' || name === 'UploadPartCopy';
   const headers: [string, string][] = [
     ...(isCopy ? ([['x-amz-copy-source', 'bucket/key']] as const) : []),
+    ...(when.headerValue === undefined ? [] : [[when.header, when.headerValue]]),
     ...(additionalPermissions === undefined || level !== 'object' || isCopy || method === 'GET'
       ? []
       : ([['x-amz-tagging', 'a=b']] as const)),
@@ -27,11 +29,12 @@ function requestFor({ name, level, method, when = {}, additionalPermissions }: A
 function actionsOf(operation: AnyOperation): readonly string[] {
   const { headers } = requestFor(operation);
   const more = operation.additionalPermissions?.(new HeaderFields(headers.flat()), new Map(), {}) ?? [];
-  return [operation.action, ...more.map(({ action }) => action)];
+  const ofSource = operation.batchOf?.name === 'CopyObject' ? ['s3:GetObject'] : [];
+  return [operation.action, ...more.map(({ action }) => action), ...ofSource];
 }
 
 async function isDenied(s3Api: TestS3Api, key: AccessKey, operation: AnyOperation): Promise<boolean> {
-  const body = operation.authorizesKeys ? '<Delete><Object><Key>key</Key></Object></Delete>' : '';
+  const body = bodyWithOneEntry(operation, 'key', '/bucket/key');
   const { status, text } = await s3Api.ask({ ...requestFor(operation), body, key });
   return status === 403 || text.includes('AccessDenied');
 }

@@ -22,6 +22,7 @@ import {
 } from '../../store/access/decide.ts';
 import type { ObjectStore, Tags } from '../../store/object/store.ts';
 import type { KnownIssuers } from '../openid/known-issuers.ts';
+import { isReadBatch, requireSignedEntries } from './batch/sender.ts';
 import { type AccessOf, ownerOnly, Policies } from './bucket-policies.ts';
 import { type EdgeView, limitToEdge, needsOwnCopy, requireGranted, requireRecentView } from './edge-requests.ts';
 import { accessDenied, lacking, s3Error } from './errors.ts';
@@ -79,6 +80,8 @@ export type AuthorizedRequest = Authenticated & {
   readonly bucketIds: BucketIds;
   /** The name of this site, if the bucket is replicated. */
   readonly ownSite: string | undefined;
+  /** Whether another site is the bucket's home. */
+  readonly isAtReplica: boolean;
   readonly may: (permission: Permission) => boolean;
   /**
    * Whether the sender may list the bucket with the requested key as the prefix. Only such a sender may learn that the
@@ -90,6 +93,20 @@ export type AuthorizedRequest = Authenticated & {
 /** An authenticated request that another site must authorize. */
 export type RequestToForward = Pick<AuthorizedRequest, 'target' | 'query' | 'operation' | 'identity'> & {
   readonly destination: Destination;
+};
+
+/** Works like `authorize` for the request that an entry of a batch stands for. */
+export type EntryAuthorizer = (
+  entry: SignedRequest & { readonly target: Target },
+) => Promise<AuthorizedRequest | RequestToForward>;
+
+/** A verified request. `head` is what the client has sent, before a signature in the query or a form has changed it. */
+type Verified = {
+  readonly request: Authenticated;
+  readonly head: RequestHead;
+  readonly target: Target;
+  readonly accessOf: AccessOf;
+  readonly isEntry?: true;
 };
 
 const allRights = { limits: unlimited, may: () => true, mayList: () => true };
@@ -138,7 +155,7 @@ export class Authorizer {
 
   /** Rejects if the request is not allowed. */
   async authorize(head: RequestHead, options: AdmitOptions): Promise<AuthorizedRequest | RequestToForward> {
-    const { client, needsHome, form } = options;
+    const { form } = options;
     const { target: inUrl, query } = parseHead(head, this.#domains);
     const target = form?.target ?? inUrl;
     const request = await (form === undefined
@@ -147,13 +164,42 @@ export class Authorizer {
     const { identity } = request;
     const admitting = options.admit?.(identity, this.#isUrgent(request, target));
     if (admitting !== undefined) await admitting;
+    return await this.#decide({ request, head, target, accessOf: this.#accessFor(identity) }, options);
+  }
+
+  /**
+   * Verifies the sender of a batch again. The result reads the rules of each bucket only once, so use it only for a
+   * moment.
+   */
+  async forEntries(batch: AuthorizedRequest, { signal }: CallOptions): Promise<EntryAuthorizer> {
+    const { client, mode, seed } = batch;
+    const identity = await this.#authenticator.identifyAgain(batch, { signal });
+    const rules = new Map<string, ReturnType<AccessOf>>();
+    const accessOf: AccessOf = (bucket) =>
+      rules.getOrInsertComputed(bucket, () => this.#accessFor(identity)(bucket, { signal }));
+    const options = { client, signal };
+    return ({ head, query, target }) =>
+      this.#decide({ request: { head, query, identity, mode, seed }, head, target, accessOf, isEntry: true }, options);
+  }
+
+  #accessFor({ kind }: Authenticated['identity']): AccessOf {
+    return kind === 'anonymous' ? this.#accessOfStranger : this.#accessOf;
+  }
+
+  async #decide(
+    { request, head, target, accessOf, isEntry }: Verified,
+    options: AdmitOptions,
+  ): Promise<AuthorizedRequest | RequestToForward> {
+    const { client, needsHome, form } = options;
+    const { identity } = request;
     const { headers } = request.head;
     const isEdgesOwn = limitToEdge(head, target, identity);
-    const policies = new Policies(identity.kind === 'anonymous' ? this.#accessOfStranger : this.#accessOf);
+    const policies = new Policies(accessOf);
     if (identity.kind === 'anonymous')
       await refuseUnlessPublic({ request, target, policies, edge: this.#edge }, options);
     const operation =
       form === undefined ? this.#routes.match(request.head, { target, query: request.query }) : formOperation(form);
+    if (operation.batchOf !== undefined) requireSignedEntries(request, operation, client);
     const permissions = requiredPermissions(operation, request, target);
     const resource = resourceOf(target);
     const isRoot = identity.kind === 'root';
@@ -166,14 +212,15 @@ export class Authorizer {
     if (closed !== undefined) throw s3Error('AccessDenied', `Only the root key may use bucket ${closed}`);
     const sites =
       policies.hasReplicated || head.forwarded
-        ? { operation, head, query: request.query, ...bucketsOf(resource, permissions), policies, needsHome }
+        ? { operation, head, query: request.query, ...bucketsOf(resource, permissions), policies, needsHome, isEntry }
         : undefined;
     const destination = sites && chooseDestination(sites);
     if (destination !== undefined && !(destination instanceof Error)) {
       if (isEdgesOwn) throw needsOwnCopy(destination.site);
       return { target, query: request.query, operation, identity, destination };
     }
-    const { ownSite } = policies.get(resource.bucket);
+    const { ownSite, replicaOf } = policies.get(resource.bucket);
+    const isAtReplica = replicaOf !== undefined;
     const { bucketIds } = policies;
     // Several clients may create the same bucket at once, and all must succeed.
     if (operation.action === 's3:CreateBucket') bucketIds.clear();
@@ -182,7 +229,7 @@ export class Authorizer {
       if (destination !== undefined) throw destination;
       if (sites !== undefined) requireCompleteSources(sites);
       this.#checkExpectedOwner(headers);
-      return { ...request, target, client, operation, ownSite, bucketIds, ...allRights };
+      return { ...request, target, client, operation, ownSite, isAtReplica, bucketIds, ...allRights };
     }
     const nowMs = this.#clock.wallMs();
     const input = { target, query: request.query, headers, store: this.#store, signal: options.signal, nowMs };
@@ -203,7 +250,7 @@ export class Authorizer {
     this.#checkExpectedOwner(headers);
     const may = (permission: Permission) => rights.may(permission);
     const mayList = () => rights.mayList(permissions);
-    return { ...request, target, client, operation, ownSite, bucketIds, limits, may, mayList };
+    return { ...request, target, client, operation, ownSite, isAtReplica, bucketIds, limits, may, mayList };
   }
 
   /** Says for each permission whether a request of this sender would get it. The ACLs of objects are not read. */
@@ -305,7 +352,7 @@ async function refuseUnlessPublic(
   }
   const { policy, acl, hasObjectAcls } = policies.get(bucket);
   const readsObject = target.level === 'object' && ['GET', 'HEAD'].includes(head.method);
-  if (policy !== undefined || isPublicAcl(acl) || (hasObjectAcls && readsObject)) return;
+  if (policy !== undefined || isPublicAcl(acl) || (hasObjectAcls && (readsObject || isReadBatch(head)))) return;
   throw s3Error('AccessDenied', 'Anonymous requests are not allowed');
 }
 
@@ -379,7 +426,10 @@ class Rights {
   /** Refuses a request before its body is read if no key in the body could be allowed. */
   requireForSomeKey({ action, versionAction = action }: AnyOperation): void {
     const { resource, values } = this.#defaults;
-    const { policy } = this.#policies.get(resource.bucket);
+    const { policy: ofBucket, acl, hasObjectAcls } = this.#policies.get(resource.bucket);
+    // Any object of the bucket may be public.
+    const ofObjects = hasObjectAcls ? objectGrants['public-read'] : undefined;
+    const policy = joinPolicies(joinPolicies(ofBucket, bucketGrants[acl]), ofObjects);
     const rules = { resource, policy, context: contextOf(this.#sender, values) };
     const isPossible = (each: Action) => decideForSome(this.#sender.identity, each, rules) === 'allow';
     if (![action, versionAction].some(isPossible)) throw accessDenied(action);

@@ -8,7 +8,7 @@ import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Computation } from '../../base/async/computation.ts';
 import { computeInSteps, Steps } from '../../base/async/steps.ts';
-import { asBuffer, concatBytes, equalBytes, fromUtf8, totalBytes } from '../../base/bytes.ts';
+import { concatBytes, equalBytes, fromUtf8, totalBytes } from '../../base/bytes.ts';
 import { BodyHasher, startHash } from '../../base/hash/hash.ts';
 import type { ByteSink, ByteSource } from '../../base/streams/byte-source.ts';
 import { copiesOf } from '../../base/streams/byte-stages.ts';
@@ -249,19 +249,25 @@ function checkNamedAlgorithm(named: string | undefined, kind: ChecksumKind | und
   );
 }
 
-/** Reads a small body into memory and verifies it. */
-export async function readDocument(payload: Payload): Promise<readonly Uint8Array[]> {
+/** Reads a small body into memory and verifies it. `onPiece` sees each piece as it arrives, and may delay the next. */
+export async function readDocument(
+  payload: Payload,
+  onPiece?: (piece: Uint8Array) => Promise<void> | undefined,
+): Promise<readonly Uint8Array[]> {
   const pieces: Uint8Array[] = [];
   const checksum = payload.checksumKind && (await startChecksum(payload.checksumKind));
   const steps = new Steps();
   for await (const { bytes } of copiesOf(payload)) {
     pieces.push(bytes);
     checksum?.update(bytes);
+    const waiting = onPiece?.(bytes);
+    if (waiting !== undefined) await waiting;
     // Reading the next buffer hashes it.
     if (steps.isPauseDue()) await steps.pause();
   }
   await payload.seal(checksum?.digest());
-  if (payload.md5 !== undefined) await computeInSteps(verifyingMd5(pieces, payload.md5));
+  if (payload.md5 !== undefined && !equalBytes(await computeInSteps(computingMd5(pieces)), payload.md5))
+    throw s3Error('BadDigest', 'The Content-MD5 does not match the body');
   return pieces;
 }
 
@@ -282,12 +288,15 @@ export async function expectEmpty(payload: Payload): Promise<void> {
   if (totalBytes(pieces) > 0) throw s3Error('InvalidRequest', 'This operation takes no body');
 }
 
-function* verifyingMd5(pieces: readonly Uint8Array[], expected: Uint8Array): Computation<void> {
+const md5SliceBytes = 64 * 1024;
+
+export function* computingMd5(pieces: readonly Uint8Array[]): Computation<Uint8Array> {
   const hash = startHash('md5');
   for (const piece of pieces) {
-    hash.update(piece);
-    yield;
+    for (let at = 0; at < piece.byteLength; at += md5SliceBytes) {
+      hash.update(piece.subarray(at, at + md5SliceBytes));
+      yield;
+    }
   }
-  if (!equalBytes(asBuffer(hash.digest()), expected))
-    throw s3Error('BadDigest', 'The Content-MD5 does not match the body');
+  return hash.digest();
 }

@@ -12,6 +12,7 @@ import type { Identity } from '../../store/access/credentials.ts';
 import { edgeOfKey } from '../../store/access/credentials.ts';
 import type { ReadPlan } from '../../store/object/read-plan.ts';
 import type { ObjectInfo, ObjectStore } from '../../store/object/store.ts';
+import { isReadBatch } from './batch/sender.ts';
 import { s3Error } from './errors.ts';
 import type { ForwardedRequest } from './forwarded-request.ts';
 import type { Destination } from './forwarding.ts';
@@ -36,8 +37,8 @@ export type EdgeRoute = {
   readonly destination: Destination;
 };
 
-function isRead({ method }: RequestHead): boolean {
-  return method === 'GET' || method === 'HEAD';
+function isRead(head: RequestHead): boolean {
+  return head.method === 'GET' || head.method === 'HEAD' || isReadBatch(head);
 }
 
 export function routeAtEdge(edge: EdgeView, head: RequestHead, domains: readonly string[]): EdgeRoute {
@@ -107,7 +108,8 @@ export function checkFromEdge({ method, target, domains }: ForwardedRequest, own
   if (foreign !== undefined) throw refuse(`${foreign} is not in its host-domains`);
   if (method === 'OPTIONS' || !target.startsWith('/')) throw refuse('An edge does not send such requests');
   // The edge would see the temporary credentials, and its own key must not get any.
-  const isForService = method === 'POST' && splitTarget(target).path === '/' && !/^\/\?delete=?$/.test(target);
+  const isForBucket = /^\/\?(delete|copyset-(get|head|put|copy))=?$/.test(target);
+  const isForService = method === 'POST' && splitTarget(target).path === '/' && !isForBucket;
   if (isForService) throw refuse('Send requests for temporary credentials to the upstream itself');
 }
 
@@ -198,7 +200,8 @@ export function planInsteadOf(body: ReplyBody, { forwarded }: RequestHead): Read
   if (forwarded?.acceptsPlan !== true || body.kind !== 'buffers') return undefined;
   const plan = body.reader.plan?.();
   if (plan === undefined || forwarded.edge?.buckets.get(plan.bucketName) !== plan.bucket) return undefined;
-  return plan.version.bytes > maxStreamedBytes && plan.version.encryption?.kind !== 'sse-c' ? plan : undefined;
+  const isCached = plan.version.bytes > maxStreamedBytes && plan.version.encryption?.kind !== 'sse-c';
+  return isCached ? forwarded.edge.issuePlan(plan) : undefined;
 }
 
 /** The error for a read with an edge's key that only the bucket's home could serve. The home does not know that key. */

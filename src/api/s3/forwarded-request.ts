@@ -37,7 +37,12 @@ export type ForwardedRequest = {
 };
 
 /** The access key and the buckets of an edge. */
-export type ForwardingEdge = { readonly accessKeyId: string; readonly buckets: BucketIds };
+export type ForwardingEdge = {
+  readonly accessKeyId: string;
+  readonly buckets: BucketIds;
+  /** Turns the plan of a reader into one that the edge may get, and with which it can fetch the blocks. */
+  readonly issuePlan: (plan: ReadPlan) => ReadPlan;
+};
 
 export type ForwardOptions = CallOptions & {
   /** The verified team that is charged for the request. Without one, an edge asks the other site for it. */

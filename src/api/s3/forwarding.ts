@@ -17,6 +17,7 @@ import { copiesOf } from '../../base/streams/byte-stages.ts';
 import { currentTeam } from '../../base/teams/current-team.ts';
 import { KiB } from '../../base/units.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';
+import { isReadBatch } from './batch/sender.ts';
 import type { Policies } from './bucket-policies.ts';
 import { s3Error } from './errors.ts';
 import { writeConditions } from './fields/conditions.ts';
@@ -51,6 +52,8 @@ type Request = {
   readonly policies: Policies;
   /** Set if the request has turned out to be conditional, although its headers are not. */
   readonly needsHome?: boolean | undefined;
+  /** Set for an entry of a batch. A site that has forwarded the batch has not seen the sources of its copies. */
+  readonly isEntry?: boolean | undefined;
 };
 
 /**
@@ -64,6 +67,9 @@ const writerOperations: ReadonlySet<string> = new Set([
   'PutObject',
   'PostObject',
   'CopyObject',
+  'PutCopysetBatch',
+  'PutObjectExtract',
+  'CopyCopysetBatch',
   'DeleteObject',
   'DeleteObjects',
   'CreateMultipartUpload',
@@ -96,8 +102,7 @@ export function chooseDestination(request: Request): Destination | CopysetError 
     // The other site may have another bucket of that name.
     const { replicaOf, writers } = policies.get(source);
     if (replicaOf?.home === site || writers?.includes(site) === true) continue;
-    const problem = `This copy to bucket ${bucket} is made in site ${site}, and ${source} is not replicated from there`;
-    return s3Error('InvalidRequest', `${problem}. Download the object and upload it instead of copying it`);
+    return foreignSource(bucket, source, `site ${site}`);
   }
   // A grant counts as a change, so that the new holder of a lock reads here what the one before has written.
   const isInvisible =
@@ -115,12 +120,18 @@ export function chooseDestination(request: Request): Destination | CopysetError 
   };
 }
 
+function foreignSource(bucket: string, source: string, site: string): CopysetError {
+  const problem = `This copy to bucket ${bucket} is made in ${site}, and ${source} is not replicated from there`;
+  return s3Error('InvalidRequest', `${problem}. Download the object and upload it instead of copying it`);
+}
+
 /** A request from an edge counts as that of a client, so it may be forwarded to the home. */
 function isFromSite({ forwarded }: RequestHead): boolean {
   return forwarded !== undefined && forwarded.edge === undefined;
 }
 
-function isRead({ method }: AnyOperation): boolean {
+function isRead(operation: AnyOperation): boolean {
+  const { method } = operation.batchOf ?? operation;
   return method === 'GET' || method === 'HEAD';
 }
 
@@ -164,9 +175,11 @@ function acceptsWrites({ replicaOf }: BucketSitesInfo): boolean {
 }
 
 /** The site that has forwarded the request may not know yet that the replication has ended, or a home has moved. */
-function requireShared({ bucket, sources, policies }: Request, sender: string): void {
+function requireShared({ bucket, sources, policies, isEntry }: Request, sender: string): void {
   for (const name of [bucket, ...sources]) {
     const info = policies.get(name);
+    const isUsable = info.sites?.includes(sender) === true && info.replicaOf?.isWriter !== false;
+    if (isEntry === true && name !== bucket && !isUsable) throw foreignSource(bucket, name, 'its home site');
     if (info.sites?.includes(sender) !== true) {
       const problem = `The site that was the home of bucket ${name} no longer replicates it to site ${sender}`;
       throw new CopysetError('site.not_home', `${problem}; try again`);
@@ -205,7 +218,7 @@ export async function forward(forwarder: Forwarder | undefined, head: RequestHea
   const { isHome, isUpstream, changes, changedKey, asksForLock, ...rest } = sending;
   const { team, onTeam, likelyClient, signal, source, ...origin } = rest;
   const openPlan = isUpstream ? forwarder?.openPlan : undefined;
-  const acceptsPlan = (openPlan !== undefined && head.method === 'GET') || undefined;
+  const acceptsPlan = (openPlan !== undefined && (head.method === 'GET' || isReadBatch(head))) || undefined;
   const request = { ...origin, method: head.method, target: head.target, headers: head.headers.raw(), acceptsPlan };
   try {
     if (forwarder === undefined) throw new CopysetError('site.unreachable', 'This site is in no group');

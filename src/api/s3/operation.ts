@@ -17,8 +17,10 @@ import type { Identity } from '../../store/access/credentials.ts';
 import type { Checkpoints } from '../../store/object/checkpoint-contract.ts';
 import type { ObjectReader, ObjectStore } from '../../store/object/store.ts';
 import type { BeginAccessChange } from './access-changes.ts';
+import type { EntryRunner } from './batch/contract.ts';
 import type { Payload } from './body.ts';
 import type { S3Failure } from './errors.ts';
+import type { BodySink } from './http/transport.ts';
 import { LateHeaders } from './late-headers.ts';
 import type { BucketTarget, HeaderFields, ObjectTarget, ServiceTarget, Target } from './request.ts';
 
@@ -49,6 +51,8 @@ export type Call<T extends Target = Target> = {
   /** Checks a permission. Handlers use it for permissions that depend on the body or on the object. */
   readonly may: (permission: Permission) => boolean;
   readonly audit?: ObjectAudit | undefined;
+  /** Set for an operation with `batchOf`. */
+  readonly entryRunner?: EntryRunner<Reply> | undefined;
   readonly signal: AbortSignal;
 };
 
@@ -78,7 +82,12 @@ export type Operation<T extends Target> = {
   readonly level: T['level'];
   readonly method: Method;
   /** The query parameters and the header that select this operation. `true` matches any value of a parameter. */
-  readonly when?: { readonly query?: Readonly<Record<string, string | true>>; readonly header?: string };
+  readonly when?: {
+    readonly query?: Readonly<Record<string, string | true>>;
+    readonly header?: string;
+    /** The value that the header must have, in lower case. By default, any value selects the operation. */
+    readonly headerValue?: string;
+  };
   readonly action: Action;
   /** The action that the sender needs instead of `action` if the query contains `versionId`. */
   readonly versionAction?: Action;
@@ -87,6 +96,8 @@ export type Operation<T extends Target> = {
    * allowed, the request is refused before its body is read.
    */
   readonly authorizesKeys?: true;
+  /** Set for a batch. Each of its entries is authorized and served as a request for this operation. */
+  readonly batchOf?: { readonly name: string; readonly method: Method };
   /**
    * Set if the body has tags or a lock that conditions can test. The handler must then call `may` with them as
    * `moreValues`. The request is refused before its body is read only if no body could be allowed.
@@ -110,7 +121,7 @@ export type Operation<T extends Target> = {
   readonly query?: readonly string[];
   /** The `x-amz-*` and `If-*` headers that the operation reads. A name that ends in `-` is a prefix. */
   readonly headers?: readonly string[];
-  readonly body: 'none' | 'document' | 'object';
+  readonly body: 'none' | 'document' | 'archive' | 'object';
   /** Set if the checksum headers describe the resulting object rather than the request body. */
   readonly checksumIsOfObject?: true;
   /**
@@ -137,6 +148,8 @@ export type ReplyBody =
   | ({ readonly kind: 'buffers' } & BuffersBody)
   /** The body that another site sends. The headers of the reply give its length, if that is known. */
   | { readonly kind: 'stream'; readonly buffers: AsyncIterable<PooledBuffer> }
+  /** A body that is made while it is sent. `write` is always called. Until it has sent something, it can still fail. */
+  | { readonly kind: 'written'; readonly write: (send: BodySink['send']) => Promise<void> }
   /**
    * The result of a slow operation. If the result is not ready soon, the HTTP server sends status 200 and then white
    * space. The document that follows may still be an error.
@@ -159,6 +172,8 @@ export type Reply = {
    */
   readonly headers: Readonly<Record<string, string>>;
   readonly body: ReplyBody;
+  /** What the body says, as headers. The entry of a batch has them, because its result has no body. */
+  readonly entryHeaders?: Readonly<Record<string, string>>;
   /** The result for each object, if the request names its objects in the body. */
   readonly objects?: readonly ObjectResult[];
   /** See `ForwardedReply.changedKeys`. */
@@ -225,6 +240,16 @@ export function lateReply(run: (headers: LateHeaders) => Promise<Reply>): Reply 
   const headers = new LateHeaders();
   const body = { kind: 'late', reply: run(headers), headers } as const;
   return { status: 200, headers: { 'content-type': 'application/xml' }, body };
+}
+
+/** If the work of the reply continues, it takes over what is `held`, and releases that when it has ended. */
+export function holding(reply: Reply, held: DisposableStack): Reply {
+  const { body } = reply;
+  if (body.kind !== 'late' && body.kind !== 'written') return reply;
+  const own = held.move();
+  const release = () => own.dispose();
+  if (body.kind === 'late') return { ...reply, body: { ...body, reply: body.reply.finally(release) } };
+  return { ...reply, body: { ...body, write: (send) => body.write(send).finally(release) } };
 }
 
 /** A reply with an S3 error document. `resource` is the path exactly as the client sent it. */

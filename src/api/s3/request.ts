@@ -109,11 +109,11 @@ export function headerValue(text: string): string {
 }
 
 /**
- * Converts a query parameter or a field of a form to a header. No HTTP parser has seen its name and value, so this
- * function throws InvalidArgument if a header cannot have them.
+ * Converts a query parameter, a field of a form or a header of a batch's entry. No HTTP parser has seen its name and
+ * value, so this function throws InvalidArgument if a header cannot have them.
  */
 export function toHeader(
-  origin: 'query parameter' | 'field',
+  origin: 'query parameter' | 'field' | 'header',
   [name, text]: readonly [name: string, text: string],
 ): [name: string, value: string] {
   if (!isHeaderName(name) || !isHeaderText(text))

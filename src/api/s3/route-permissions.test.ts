@@ -1,6 +1,7 @@
 /** Every operation, with three access keys: the key's policy alone decides whether it runs. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { elementTexts, errorCode, startTestS3Api, type TestS3Api } from '../../../test/support/s3-api.ts';
+import { bodyWithOneEntry } from '../../../test/support/batches.ts';
+import { elementTexts, startTestS3Api, type TestS3Api } from '../../../test/support/s3-api.ts';
 import type { AccessKey } from '../../store/access/credentials.ts';
 import type { AnyOperation } from './operation.ts';
 import { operations } from './operations/operations.ts';
@@ -86,6 +87,11 @@ const documented: Readonly<Record<string, readonly [action: string, sourceAction
   GetCopysetCheckpointRules: ['GetLifecycleConfiguration'],
   PutCopysetCheckpointRule: ['PutLifecycleConfiguration'],
   DeleteCopysetCheckpointRule: ['PutLifecycleConfiguration'],
+  GetCopysetBatch: ['GetObject'],
+  HeadCopysetBatch: ['GetObject'],
+  PutCopysetBatch: ['PutObject'],
+  CopyCopysetBatch: ['PutObject', 'GetObject'],
+  PutObjectExtract: ['PutObject'],
 };
 
 type Policy = { readonly statements: readonly object[]; readonly allows: (action: string) => boolean };
@@ -127,19 +133,20 @@ test.each(operations.map((operation) => [operation.name, operation] as const))('
     await s3Api.put('/bucket', '');
     for (const key of ['key', 'source']) await s3Api.put(`/bucket/${key}`, 'x');
     const { status, text } = await s3Api.ask({ ...requestOf(operation), key: keys.get(keyName) as AccessKey });
-    const isDenied = operation.method === 'HEAD' ? status === 403 : errorCode({ text }) === 'AccessDenied';
+    const isDenied = operation.method === 'HEAD' ? status === 403 : /(<Code>|"code":")AccessDenied/.test(text);
     const isAllowed = (documented[name] ?? []).every((action) => action !== undefined && allows(action));
     expect([keyName, isDenied], text).toEqual([keyName, !isAllowed]);
   }
 });
 
 /** The smallest request that selects the operation. Whether it succeeds does not matter. */
-function requestOf({ method, level, when = {} }: AnyOperation) {
+function requestOf(operation: AnyOperation) {
+  const { method, level, when = {} } = operation;
   const query = Object.entries(when.query ?? {}).map(([key, value]) => `${key}=${textOf(key, value)}`);
   const target = { service: '/', bucket: '/bucket', object: '/bucket/key' }[level];
-  const headers = when.header === undefined ? [] : [[when.header, '/bucket/source'] as const];
+  const headers = when.header === undefined ? [] : [[when.header, when.headerValue ?? '/bucket/source'] as const];
   const attributes = query.includes('attributes=') ? [['x-amz-object-attributes', 'ETag'] as const] : [];
-  const body = when.query?.delete ? '<Delete><Object><Key>key</Key></Object></Delete>' : '';
+  const body = bodyWithOneEntry(operation, 'key', '/bucket/source');
   return { method, target: `${target}?${query.join('&')}`, headers: [...headers, ...attributes], body };
 }
 

@@ -22,6 +22,7 @@ type Route = {
   readonly group: string;
   /** The route applies to requests with this header and these query parameters (`true` matches any value). */
   readonly header: string | undefined;
+  readonly headerValue?: string | undefined;
   readonly conditions: readonly (readonly [name: string, value: string | true])[];
   /** Query parameters that the operation reads. */
   readonly query: ReadonlySet<string>;
@@ -80,10 +81,10 @@ function checkOperations(operations: readonly AnyOperation[]): void {
 }
 
 function routeOf(operation: AnyOperation): Route {
-  const { name, method, level, when: { query = {}, header } = {} } = operation;
+  const { name, method, level, when: { query = {}, header, headerValue } = {} } = operation;
   // SDKs add the parameter `x-id` with the name of the operation.
   const known = new Set(['x-id', ...(operation.query ?? []), ...Object.keys(query)]);
-  return { name, group: `${method} ${level}`, header, conditions: Object.entries(query), query: known, operation };
+  return { name, group: `${method} ${level}`, header, headerValue, conditions: Object.entries(query), query: known, operation };
 }
 
 const levels: Readonly<Record<string, string>> = { '/': 'service', '/bucket': 'bucket', '/bucket/key': 'object' };
@@ -109,8 +110,9 @@ function findRoute(
   query: ReadonlyMap<string, string>,
 ): Route | undefined {
   for (const route of routes) {
-    const { header, conditions } = route;
+    const { header, headerValue, conditions } = route;
     if (conditions.length > query.size || (header !== undefined && !headers.has(header))) continue;
+    if (headerValue !== undefined && headers.get(header ?? '')?.toLowerCase() !== headerValue) continue;
     if (conditions.every(([name, value]) => query.has(name) && (value === true || query.get(name) === value)))
       return route;
   }

@@ -1,14 +1,17 @@
 /** Processes a request independently of the HTTP server: authorizes it, opens its body and runs the operation. */
 
-import { assert } from '../../base/assert.ts';
+import { assert, present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Permit } from '../../base/async/semaphore.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { plainAddress } from '../../base/net/ip-range.ts';
 import type { ByteSource } from '../../base/streams/byte-source.ts';
+import { maxArchiveBytes } from '../../contracts/s3/batch.ts';
 import { canonicalPath, splitTarget } from '../../contracts/s3/sigv4/canonical.ts';
 import type { LimitCalls } from '../../store/object/limits/contract.ts';
+import type { ReadPlan } from '../../store/object/read-plan.ts';
+import type { GetOptions, ObjectReader } from '../../store/object/store.ts';
 import { type AuthorizedRequest, Authorizer, type AuthorizerOptions } from './authorizer.ts';
 import { expectEmpty, isPlain, Payload, readExpectedBody } from './body.ts';
 import { CrossOrigin, type CrossOriginOptions } from './cors.ts';
@@ -19,7 +22,7 @@ import { refuseExposedKey } from './fields/encryption.ts';
 import { forward, type Sending } from './forwarding.ts';
 import { type HubApi, isHubRequest, parseHubTarget } from './hub-api.ts';
 import type { S3Limits } from './limits.ts';
-import { type Call, defaultRegion, type Reply } from './operation.ts';
+import { type Call, defaultRegion, holding, type Reply } from './operation.ts';
 import { operations } from './operations/operations.ts';
 import type { RequestHead, Target } from './request.ts';
 import { checkpointsForRequest, storeForRequest } from './request-store.ts';
@@ -44,7 +47,7 @@ export type S3ApiOptions = AuthorizerOptions &
   };
 
 /** The body of a request, its sender, and a signal that aborts when the client disconnects. */
-export type IncomingBody = Transfer & Pick<Call, 'audit'> & { readonly source: ByteSource; readonly requestId: string };
+export type IncomingBody = Transfer & Pick<Call, 'audit' | 'entryRunner'> & { readonly source: ByteSource; readonly requestId: string };
 
 /** The maximum number of body bytes to read if the operation takes no body. No memory is reserved for such a body. */
 const maxUnexpectedBytes = 16 * 1024;
@@ -114,6 +117,7 @@ export class S3Api {
       store,
       checkpoints: () => checkpointsForRequest(this.#services, request),
       audit: incoming.audit,
+      entryRunner: incoming.entryRunner,
       region: this.#region,
       ownSite,
       requester,
@@ -177,24 +181,34 @@ export class S3Api {
     return forward(this.#services.forwarder, head, { ...sending, domains: this.#domains });
   }
 
+  /** Opens the content that the upstream of this edge has described. */
+  openPlan(plan: ReadPlan, options: Pick<GetOptions, 'requester' | 'signal'>): Promise<ObjectReader> {
+    return present(this.#services.forwarder?.openPlan, 'the cache of an edge')(plan, options);
+  }
+
   /** The memory for a request body of up to `maxBytes` that is kept whole. `charged` connects the two. */
   holdDocument(maxBytes: number, transfer: Transfer): Hold {
     return this.#documents.hold(transfer, maxBytes);
   }
 
+  /** Works like `holdDocument` for an archive. Only the memory for large responses has space for one. */
+  holdArchive(maxBytes: number, transfer: Transfer): Hold {
+    return this.#responses.hold(transfer, maxBytes);
+  }
+
   /**
    * Charges a response to the requester's memory quota until the client has received it. Rejects with `busy` if the
-   * quota has no capacity within `maxResponseWaitMs`. The wait is short, because the response is already in memory.
+   * quota has no capacity within `maxWaitMs`. The default is short, because the response is already in memory.
    */
-  async holdResponse(bytes: number, transfer: Transfer): Promise<Permit> {
-    const hold = this.#responses.hold(transfer, bytes, this.#limits.maxResponseWaitMs);
+  async holdResponse(bytes: number, transfer: Transfer, maxWaitMs = this.#limits.maxResponseWaitMs): Promise<Permit> {
+    const hold = this.#responses.hold(transfer, bytes, maxWaitMs);
     await hold.cover(bytes);
     return hold;
   }
 
   #openBody({ head, mode, seed, operation }: AuthorizedRequest, incoming: IncomingBody) {
     const { headers } = head;
-    const isObject = operation.body === 'object';
+    const isObject = operation.body === 'object' || operation.body === 'archive';
     if (isObject && !headers.has('content-length') && !headers.has('transfer-encoding')) {
       throw s3Error('MissingContentLength');
     }
@@ -212,7 +226,7 @@ export class S3Api {
       mode,
       seed,
       expected,
-      maxBytes: { object: maxBodyBytes, document: maxDocumentBytes, none: maxUnexpectedBytes }[operation.body],
+      maxBytes: { object: maxBodyBytes, archive: maxArchiveBytes, document: maxDocumentBytes, none: maxUnexpectedBytes }[operation.body],
       tooLarge: isObject ? 'EntityTooLarge' : 'MaxMessageLengthExceeded',
       maxChunkBytes: this.#limits.maxChunkBytes,
     });
@@ -223,8 +237,7 @@ export class S3Api {
 async function serveDocument(authorized: AuthorizedRequest, call: Call<Target>, hold: Hold): Promise<Reply> {
   using held = new DisposableStack();
   held.use(hold);
-  const reply = await handle(authorized, call);
-  return mapLate(reply, (work) => releaseAfter(work, held.move()));
+  return holding(await handle(authorized, call), held);
 }
 
 /** Wraps the work of a late reply, and leaves other replies unchanged. */
@@ -256,10 +269,4 @@ function withoutMissingKey(error: unknown, { mayList, limits: { lacking } }: Aut
   if (!isMissing && !(isCopysetError(error, 'access.denied') && error.details.what === 'acl')) return error;
   const reason = lacking ?? 'the object does not exist, and the policies do not allow s3:ListBucket for its key';
   return new CopysetError('access.denied', `Access denied: ${reason}`, { cause: error });
-}
-
-/** Releases `held` when the work is done. */
-async function releaseAfter(work: Promise<Reply>, held: DisposableStack): Promise<Reply> {
-  using _ = held;
-  return await work;
 }

@@ -4,6 +4,7 @@ import {
   bytesField,
   defineRecord,
   idField,
+  listField,
   optional,
   type RecordOf,
   recordField,
@@ -31,6 +32,14 @@ const fields = {
 
 export type ReadPlan = RecordOf<typeof fields>;
 export const readPlanField = recordField(defineRecord('read plan', 1, fields));
+
+const partFields = { bytes: optional(1, bytesField), plan: optional(2, readPlanField) };
+
+/** A part of a frame has either bytes of a batch's archive, or the plan for the next bytes. */
+export type FramePart = RecordOf<typeof partFields>;
+export const frameCodec = defineRecord('frame of a batch', 1, {
+  parts: required(1, listField(recordField(defineRecord('part of a frame', 1, partFields)))),
+});
 
 type Download = {
   readonly record: VersionRecord;

@@ -8,6 +8,7 @@ import type { AnyOperation } from '../../../src/api/s3/operation.ts';
 import { operations } from '../../../src/api/s3/operations/operations.ts';
 import { type OperationName, operationNames, operationOf } from '../../../src/contracts/admin/operations.ts';
 import { routes } from '../../../src/features/hub/routes.ts';
+import { bodyWithOneEntry } from '../../support/batches.ts';
 import type { S3Answer } from '../../support/client.ts';
 import type { StoredObject } from '../checks/history.ts';
 import { adminPort } from '../deployment/deployment.ts';
@@ -134,10 +135,25 @@ const peeks = [
 ];
 
 export const objectAttacks: readonly Attack[] = operations
-  .filter(({ level, name }) => level !== 'service' && name !== 'PostObject' && name !== 'DeleteObjects')
+  .filter(({ level, name, authorizesKeys }) => level !== 'service' && name !== 'PostObject' && !authorizesKeys)
   .flatMap((each) => (each.versionAction ? [false, true] : [false]).map((hasVersion) => attackWith(each, hasVersion)));
 
+/** A batch answers for each entry. It has got through unless its only entry was refused. */
+const batches = operations
+  .filter(({ batchOf }) => batchOf !== undefined)
+  .map((operation): Attack => {
+    const { name, method, when: { query = {}, header, headerValue = '' } = {}, batchOf } = operation;
+    const send: Attack['send'] = (session, { bucket, key }) => {
+      const body = bodyWithOneEntry(operation, key, `/${bucket}/${loot}`);
+      const path = header === undefined ? `?${Object.keys(query)[0]}` : loot;
+      return session.s3(method, path, documentOf(body, header === undefined ? [] : [[header, headerValue]]));
+    };
+    const hasGotThrough = ({ status, body }: S3Answer) => status === 200 && !body.includes('"failed":1');
+    return { name, changes: batchOf?.method === 'PUT', send, hasGotThrough };
+  });
+
 export const objectTricks: readonly Attack[] = [
+  ...batches,
   ...Object.entries(tricks).map(([name, send]) => ({ name, send, changes: true })),
   ...copies,
   ...peeks.map(

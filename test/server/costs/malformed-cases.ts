@@ -57,7 +57,8 @@ const declaredCases = operations.flatMap((operation, at) => {
   const [headers, parameters] = [firstRead('headers').map((name) => name.replace(/-$/, '-x')), firstRead('query')];
   if (headers.length + parameters.length === 0) return [];
   return malformedCase(operation.name, 'arguments', (world) => {
-    const source = operation.when?.header && { [operation.when.header]: `/${world.bucket}/a-huge` };
+    const { header, headerValue = `/${world.bucket}/a-huge` } = operation.when ?? {};
+    const source = header && { [header]: headerValue };
     const request = s3Request(world, operation.name, { headers: { ...source } });
     return [...withHeaders(request, headers), ...withParameters(request, parameters)];
   });
@@ -146,6 +147,7 @@ export const malformedCases: readonly Case[] = [
   malformedCase('DeleteObjects', 'keys', deletions),
   malformedCase('PutBucketNotificationConfiguration', 'events', longEvent),
   documentCase('PutBucketTagging', '<Tagging>', lengths.body),
+  documentCase('GetCopysetBatch', '{"objects":', lengths.body),
   documentCase('PutBucketPolicy', '{"Statement":', 19 * KiB),
   s3Case('PutBucketPolicy', (world) => ({ body: policyWithManyWildcards(world), status: 400 }), 'with many wildcards'),
 ];

@@ -17,6 +17,7 @@ import type { ByteSource } from '../../../base/streams/byte-source.ts';
 import { observed } from '../../../base/streams/byte-stages.ts';
 import type { Requester } from '../../../base/teams/fair-shares.ts';
 import { TeamQueue } from '../../../base/teams/team-queue.ts';
+import { TeamSemaphore } from '../../../base/teams/team-semaphore.ts';
 import type { Transfer } from '../transfer-memory.ts';
 import type { HttpServerOptions } from './http-server.ts';
 import { LikelyClients } from './likely-clients.ts';
@@ -32,6 +33,9 @@ const copyLoadMs = 1000;
  */
 const requestsPerIteration = 64;
 
+/** The limit on connections bounds the waiters. */
+const batchWriteLimits = { capacity: Infinity, capacityOfTeam: 512, maxWaitersOfTeam: Infinity };
+
 type QueueOptions = Pick<HttpServerOptions, 'clock' | 'limits' | 'waiting'>;
 
 /** What the admissions of one server share. */
@@ -45,6 +49,8 @@ export type Queues = {
    */
   readonly afterLoad: Turnstile;
   readonly urgent: TeamQueue;
+  /** A batch counts as one request, so its entries could otherwise overflow the queues of the catalog. */
+  readonly batchWrites: TeamSemaphore;
   readonly likelyClients: LikelyClients;
   /** The number of waiting requests of each team. Urgent requests are counted apart. */
   readonly waiters: Readonly<Record<'ordinary' | 'urgent', Map<string, number>>>;
@@ -57,6 +63,7 @@ export function newQueues(options: QueueOptions): Queues {
     load: new LoadLimiter(options),
     afterLoad: new Turnstile(requestsPerIteration),
     urgent,
+    batchWrites: new TeamSemaphore('entries of batches', batchWriteLimits),
     likelyClients: new LikelyClients(),
     waiters: { ordinary: new Map(), urgent: new Map() },
   };
@@ -70,6 +77,8 @@ export class Admission {
   /** Whether a queue has refused the request. */
   isRefused = false;
   waitedMs = 0;
+  /** How long the entries of a batch have waited for their team's limit on requests. */
+  entryWaitMs = 0;
   readonly #context: AdmissionContext;
   readonly #transport: Transport;
   readonly #sink: BodySink;
@@ -138,6 +147,16 @@ export class Admission {
   readBody(): ByteSource {
     const source = this.#transport.readBody();
     return this.hasEntered && !this.#pacer?.pacesBody ? source : observed(source, () => this.#pacer?.duePayment());
+  }
+
+  /** Waits until the team may start one more entry of a batch. */
+  async payForEntry(): Promise<void> {
+    this.entryWaitMs += (await this.#pacer?.payForEntry()) ?? 0;
+  }
+
+  /** Waits until the team may write bytes that are not in the body. */
+  async payForUnsent(bytes: number): Promise<void> {
+    await this.#pacer?.payForUnsent(bytes);
   }
 
   /** Call this before waiting for another server, which would otherwise make this one delay its own requests. */
@@ -212,7 +231,7 @@ export class Admission {
     // A copy or a completion waits for its bytes inside the store, which cannot pause it in the load limiter.
     const { method, target, headers } = this.#transport.head;
     const mayWait =
-      method === 'PUT' ? headers.has('x-amz-copy-source') : method === 'POST' && target.includes('uploadId=');
+      method === 'PUT' ? headers.has('x-amz-copy-source') : method === 'POST' && /uploadId=|copyset-copy/.test(target);
     if (mayWait && (requester.limits?.writeBytes ?? requester.limits?.readBytes) !== undefined)
       this.#cancelTimer = this.#context.clock.timer(copyLoadMs, () => this.stopCountingAsLoad());
   }

@@ -25,7 +25,7 @@ import { serveForm } from './handlers/form.ts';
 import { serveS3Request } from './handlers/s3.ts';
 import { serveHub, serveSts } from './handlers/side-calls.ts';
 import { type ExchangeContext, RunningRequest, uncountedBytes } from './running-request.ts';
-import { bodyBytes, sendBuffers, sendStream, withoutDeclaration } from './send-body.ts';
+import { bodyBytes, sendBuffers, sendStream, sendWritten, withoutDeclaration } from './send-body.ts';
 import { type SignsOfLife, startSignsOfLife } from './signs-of-life.ts';
 import type { ReplyHead, Transport } from './transport.ts';
 
@@ -161,6 +161,7 @@ export class Exchange {
 
   #sendWhole(reply: Reply, isCounted: boolean): Promise<void> | undefined {
     const { head, admission, requester } = this.#request;
+    if (reply.body.kind === 'written') return sendWritten(admission.sink, reply.body.write, () => this.#begin(reply));
     if (reply.body.kind === 'stream') return sendStream(admission.sink, reply.body.buffers, () => this.#begin(reply));
     const bytes = reply.body.kind === 'bytes' && head.method !== 'HEAD' ? reply.body.bytes : undefined;
     // The reply to a write counts too. If it is refused, the client repeats the request as after a lost reply.
@@ -196,7 +197,7 @@ export class Exchange {
       date: this.#context.date.now(),
     };
     const hasLength = status !== 204 && status !== 304 && headers['content-length'] === undefined;
-    if (hasLength && body.kind !== 'late' && body.kind !== 'stream') own['content-length'] = String(bodyBytes(body));
+    if (hasLength && body.kind !== 'late' && body.kind !== 'stream' && body.kind !== 'written') own['content-length'] = String(bodyBytes(body));
     const { isArriving, awaitsContinue } = this.#transport;
     // The connection is not reused after an unfinished request, whose rest would be parsed as the next request.
     if (isArriving || awaitsContinue || this.#context.isDraining()) own.connection = 'close';

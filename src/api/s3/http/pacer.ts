@@ -91,6 +91,17 @@ export class Pacer {
     return waitedMs;
   }
 
+  /** Works like `start` for an entry of a batch. If the batch has to hurry, the team's next requests wait instead. */
+  async payForEntry(): Promise<number> {
+    const paid = await this.#wait(async (signal) => ({ waitedMs: await this.start(signal) }));
+    if (paid === undefined) await this.#store.chargeRequests(this.#member, 1);
+    return paid?.waitedMs ?? 0;
+  }
+
+  async payForUnsent(bytes: number): Promise<void> {
+    for (let left = this.pacesBody ? bytes : 0; left > 0; ) left -= await this.#pay('writeBytes', left);
+  }
+
   /** Call this when no more of the body will be read. */
   end(): void {
     this.#hasEnded = true;

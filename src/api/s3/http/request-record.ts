@@ -59,7 +59,7 @@ export type Outcome = {
   operation?: string | undefined;
   action?: RequestRecord['action'];
   target?: Target;
-  copySource?: string;
+  copySource?: string | undefined;
   access?: ObjectAccess | undefined;
   versionId?: string | undefined;
   accessKeyId?: string | undefined;

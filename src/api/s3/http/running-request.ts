@@ -1,5 +1,6 @@
 /** What an exchange and its handlers know about one request: who sent it, where it waits, and what the logs get. */
 
+import type { Permit } from '../../../base/async/semaphore.ts';
 import { assignRequestTo } from '../../../base/teams/current-team.ts';
 import type { Requester } from '../../../base/teams/fair-shares.ts';
 import { threadTime } from '../../../base/teams/thread-time.ts';
@@ -9,6 +10,7 @@ import { anonymous, type Identity, requesterOf } from '../../../store/access/cre
 import type { EdgeRoute } from '../edge-requests.ts';
 import { toFailure } from '../errors.ts';
 import type { Form } from '../form/form.ts';
+import type { RepeatableBody } from '../repeatable-body.ts';
 import type { RequestHead } from '../request.ts';
 import type { Client } from '../trusted-proxies.ts';
 import { Admission, type Queues } from './admission.ts';
@@ -45,6 +47,10 @@ export class RunningRequest {
   form: Form | undefined;
   /** The headers that an edge adds to its own reply, even if that is an error. */
   edgeHeaders: EdgeRoute['headers'];
+  /** Set if an edge may still have to forward a body that it has read. */
+  keptBody: RepeatableBody | undefined;
+  /** The entries of a batch count these bytes in their own records. */
+  readonly entryBytes = { received: 0, sent: 0 };
   readonly #startedAtMs: number;
   #audit: RequestAudit | undefined;
   #firstByteMs: number | undefined;
@@ -114,6 +120,13 @@ export class RunningRequest {
     this.#audit?.end();
   }
 
+  /** Waits for the memory for the next part of a reply that is sent in parts. Rejects with `busy` if that takes long. */
+  holdPartOfReply(bytes: number, requester: Requester): Promise<Permit> {
+    const { s3Api, limits } = this.context;
+    const transfer = { requester, signal: this.transport.signal, link: this.admission.link };
+    return s3Api.holdResponse(bytes > uncountedBytes ? bytes : 0, transfer, limits.maxWaitMs);
+  }
+
   noteFirstByte(): void {
     this.#firstByteMs ??= this.context.clock.monotonicMs() - this.#startedAtMs;
   }
@@ -147,8 +160,8 @@ export class RunningRequest {
       status,
       error,
       code: error && toFailure(error).code,
-      receivedBytes: this.transport.receivedBytes,
-      sentBytes: this.transport.sentBytes,
+      receivedBytes: Math.max(0, this.transport.receivedBytes - this.entryBytes.received),
+      sentBytes: this.transport.sentBytes - this.entryBytes.sent,
       durationMs: clock.monotonicMs() - this.#startedAtMs,
       firstByteMs: this.#firstByteMs,
     };

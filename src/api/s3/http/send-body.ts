@@ -92,6 +92,14 @@ export async function sendStream(transport: BodySink, buffers: AsyncIterable<Poo
   for await (const buffer of buffersOf(buffers)) await sendBuffer(transport, buffer);
 }
 
+/** Sends the head with the first bytes, so that an earlier error can still be returned to the client. */
+export function sendWritten(transport: BodySink, write: (send: BodySink['send']) => Promise<void>, begin: () => void) {
+  return write((bytes) => {
+    if (!transport.hasBegun) begin();
+    return transport.send(bytes);
+  });
+}
+
 /** Sends a scratch buffer. After a failure the socket may still use it, so it is released only after a success. */
 function sendBuffer(transport: BodySink, buffer: PooledBuffer): Promise<void> | undefined {
   const pending = transport.send(buffer.bytes);
@@ -100,7 +108,7 @@ function sendBuffer(transport: BodySink, buffer: PooledBuffer): Promise<void> | 
   return undefined;
 }
 
-export function bodyBytes(body: Exclude<ReplyBody, { kind: 'late' | 'stream' }>): number {
+export function bodyBytes(body: Exclude<ReplyBody, { kind: 'late' | 'stream' | 'written' }>): number {
   if (body.kind === 'none') return 0;
   return body.kind === 'bytes' ? body.bytes.byteLength : body.bytes;
 }

@@ -5,7 +5,7 @@ import type { Action, ConditionValues } from '../../../contracts/policy/action.t
 import type { CustomerKey } from '../../../store/object/encryption/encryption.ts';
 import type { Announcement, CopyOptions, ObjectInfo, ObjectPath, RangeRequest } from '../../../store/object/store.ts';
 import { s3Error } from '../errors.ts';
-import { checksumElements, partChecksumElements, requestedKind } from '../fields/checksums.ts';
+import { checksumElements, checksumHeaders, partChecksumElements, requestedKind } from '../fields/checksums.ts';
 import { checkSourceConditions, sourceConditions, writeCondition, writeConditions } from '../fields/conditions.ts';
 import {
   createdEncryptionHeaders,
@@ -111,11 +111,9 @@ async function copy(
     condition: writeCondition(headers),
   };
   const info = await store.copy({ ...from, condition }, { bucket: target.bucket, key: target.key }, options);
-  return xmlReply(
-    'CopyObjectResult',
-    { LastModified: isoTime(info.modifiedAtMs), ETag: quoteEtag(info.etag), ...checksumElements(info) },
-    propose(info),
-  );
+  const etag = quoteEtag(info.etag);
+  const result = { LastModified: isoTime(info.modifiedAtMs), ETag: etag, ...checksumElements(info) };
+  return { ...xmlReply('CopyObjectResult', result, propose(info)), entryHeaders: { etag, ...checksumHeaders(info) } };
 }
 
 function sourceVersionHeaders(versionId: string | undefined): Readonly<Record<string, string>> {

@@ -161,7 +161,7 @@ async function read(call: Call<ObjectTarget>, asked: ReadRange | undefined): Pro
   }
 }
 
-async function closeUnread({ buffers }: ObjectReader): Promise<void> {
+export async function closeUnread({ buffers }: Pick<ObjectReader, 'buffers'>): Promise<void> {
   await buffers[Symbol.asyncIterator]().return?.();
 }
 

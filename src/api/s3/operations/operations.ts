@@ -6,6 +6,7 @@
 import type { AnyOperation } from '../operation.ts';
 import { aclOperations } from './acl.ts';
 import { appLockOperations } from './app-locks.ts';
+import { batchOperations } from './batches.ts';
 import { bucketAccessOperations } from './bucket-access.ts';
 import { bucketEncryptionOperations } from './bucket-encryption.ts';
 import { bucketOperations } from './buckets.ts';
@@ -38,4 +39,6 @@ export const operations: readonly AnyOperation[] = [
   ...appLockOperations,
   ...checkpointOperations,
   ...objectLockOperations,
+  // These come last, so that a copy or a change of tags with MinIO's header keeps its own operation.
+  ...batchOperations,
 ];

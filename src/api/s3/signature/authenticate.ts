@@ -49,6 +49,8 @@ export type Authenticated = SignedRequest & {
   readonly identity: Identity;
   readonly mode: PayloadMode;
   readonly seed: ChunkSeed | undefined;
+  /** Set for a signature of Version 4 in a header or a query. */
+  readonly signedHeaders?: readonly string[] | undefined;
   /** Set for a signed form: the sizes that its policy allows. */
   readonly formSizes?: SizeRange;
 };
@@ -98,8 +100,18 @@ export class Authenticator {
     if (byQuery) return await this.#presigned(request, options);
     if (!byHeader) return { ...request, identity: anonymous, mode: modeWithoutSeed(head), seed: undefined };
     const parsed = this.#parser.read(head, this.#clock.wallMs());
-    const { identity, mode, seed } = await this.#verify(head, withToken(parsed, head.headers), options);
-    return { head, query, identity, mode, seed };
+    const { identity, mode, seed, signedHeaders } = await this.#verify(head, withToken(parsed, head.headers), options);
+    return { head, query, identity, mode, seed, signedHeaders };
+  }
+
+  /**
+   * Returns the present identity of an anonymous sender, or of one with an Authorization header. Rejects if the key no
+   * longer works. The age of the signature does not count, because a request may take longer than that allows.
+   */
+  async identifyAgain({ head, identity, seed }: Authenticated, options: CallOptions): Promise<Identity> {
+    if (identity.kind === 'anonymous') return identity;
+    const parsed = this.#parser.read(head, parseAmzDate(seed?.amzDate ?? '') ?? this.#clock.wallMs());
+    return (await this.#verify(head, withToken(parsed, head.headers), options)).identity;
   }
 
   /** Identifies the sender of a request with an Authorization header, whose body has been read already. */
@@ -178,7 +190,7 @@ export class Authenticator {
     if (!isSigned(head) && !isSigned(withPlainSlashes(head))) throw s3Error('SignatureDoesNotMatch');
     if (options.isPresigned === true) refuseEnded(credential, amzDate);
     this.#keys.keep(secretAccessKey, parsed.scope, key);
-    return { identity, mode, seed: { key, amzDate, scope, signature } };
+    return { identity, mode, seed: { key, amzDate, scope, signature }, signedHeaders };
   }
 }
 

@@ -138,7 +138,7 @@ const parametersV2 = ['AWSAccessKeyId', 'Expires', 'Signature'] as const;
  */
 const signedParameters: ReadonlySet<string> = new Set(
   `accelerate acl analytics attributes copyset-checkpoint-rules copyset-checkpoints copyset-commit
-  copyset-lock copyset-locks cors delete encryption
+  copyset-copy copyset-get copyset-head copyset-lock copyset-locks copyset-put cors delete encryption
   intelligent-tiering inventory legal-hold lifecycle location logging metrics notification object-lock
   ownershipControls partNumber policy policyStatus publicAccessBlock replication requestPayment
   response-cache-control response-content-disposition

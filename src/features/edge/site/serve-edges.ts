@@ -23,6 +23,7 @@ import { isReplicated, mayLackVersions, readCompleteMs, sitesOf } from '../../..
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { walkWithCachedNodes } from '../../../store/object/content/manifest.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
+import type { ReadPlan } from '../../../store/object/read-plan.ts';
 import { serveBlocks } from '../../sites/blocks/serve-blocks.ts';
 import type { GroupDependencies } from '../../sites/group/dependencies.ts';
 import { peersOf } from '../../sites/group/site-list.ts';
@@ -97,13 +98,13 @@ export function serveEdges(edges: Upstream): EdgeMethods {
   const forward: PeerMethod['answer'] = async function* (peer, message, options) {
     const edge = await requireEdge(edges, peer, options);
     const buckets = new Map((await readGranted(context.kv, edge, options)).map(({ name, id }) => [name, id]));
-    const from = { accessKeyId: readerKeyOf(edges.open(edge)).accessKeyId, buckets };
+    const issuePlan = (plan: ReadPlan) => planForEdge(edges.deps, plan);
+    const from = { accessKeyId: readerKeyOf(edges.open(edge)).accessKeyId, buckets, issuePlan };
     const origin = { site: `edge ${edge.name}`, clientAddress: options.address ?? 'unknown', edge: from };
     const serve: Forward = async (request, ...rest) => {
       // The edge is not trusted, but its client must not count as coming from the edge's network either.
       const otherAddresses = [request.clientAddress, ...(request.otherAddresses ?? [])];
-      const reply = await s3({ ...request, ...origin, otherAddresses }, ...rest);
-      return { ...reply, plan: reply.plan && planForEdge(edges.deps, reply.plan) };
+      return await s3({ ...request, ...origin, otherAddresses }, ...rest);
     };
     yield* answerForwarded(serve, clock).answer(peer, message, options);
   };

@@ -217,7 +217,8 @@ async function awaitResult(deps: ForwarderOptions, answer: Answer, options: Forw
   const { changes: bucket, changedKey, signal } = options;
   const { site, status, changedKeys: keys = changedKey === undefined ? [] : [changedKey] } = answer;
   const isDecided = status < 400 || status === 409 || status === 412 || (status === 404 && changedKey !== undefined);
-  if (bucket === undefined || !isDecided) return;
+  // A batch has the status of an error if only some of its entries were written.
+  if (bucket === undefined || !(isDecided || (answer.changedKeys ?? []).length > 0)) return;
   await deps.awaitForwarded({ bucket, site, keys }, { signal });
 }
 

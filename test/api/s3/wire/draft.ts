@@ -22,12 +22,17 @@ export type Names = { readonly uploadId: string };
 export function draftOf(operation: AnyOperation, names: Names): Draft {
   const body = Buffer.from(bodies[operation.body]);
   const header = operation.when?.header;
-  const headers = header === undefined ? [] : [[header, headerValues[header] ?? '1'] as const];
+  const headers = header === undefined ? [] : [[header, operation.when?.headerValue ?? headerValues[header] ?? '1'] as const];
   return withBody({ method: operation.method, target: targetOf(operation, names), headers, body, payload: '' }, body);
 }
 
 /** The content is not what any operation expects as XML; only the way it is sent matters. */
-const bodies = { none: '', document: '<Wire>a document</Wire>', object: 'the bytes of an object' } as const;
+const bodies = {
+  none: '',
+  document: '<Wire>a document</Wire>',
+  object: 'the bytes of an object',
+  archive: 'the bytes of an archive',
+} as const;
 
 const headerValues: Readonly<Record<string, string>> = { 'x-amz-copy-source': `${wireBucket}/other` };
 

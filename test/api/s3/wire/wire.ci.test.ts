@@ -86,7 +86,10 @@ describe('an invalid signature', () => {
 /** If the checksum header describes the resulting object, it does not apply to the body. */
 function payloadDefectsOf(route: AnyOperation): readonly Defect[] {
   const isOfObject = 'checksumIsOfObject' in route;
-  return payloadDefects.filter(({ isHeadChecksum = false }) => !(isOfObject && isHeadChecksum));
+  const defects = payloadDefects.filter(({ isHeadChecksum = false }) => !(isOfObject && isHeadChecksum));
+  if (route.batchOf === undefined) return defects;
+  // A batch is refused before its body is read, unless its signature covers that body.
+  return defects.map((each) => (/^unsigned(?!: content-md5)/.test(each.name) ? { ...each, code: 'AccessDenied' } : each));
 }
 
 describe('a manipulated body', () => {
@@ -98,9 +101,9 @@ describe('a request that is not valid HTTP', () => {
   test.concurrent.each(withoutForms.map(byName))('%s', (_, route) => attack(route, framingDefects));
 });
 
-/** All documents except policies and checkpoint rules are XML. Some are read as text first. */
+/** All documents except policies, checkpoint rules and batches are XML. Some are read as text first. */
 function codesOf({ name }: AnyOperation): DocumentCodes {
-  if (name.includes('CheckpointRule')) return { malformed: 'InvalidRequest', notText: 'InvalidRequest' };
+  if (/CheckpointRule|Batch/.test(name)) return { malformed: 'InvalidRequest', notText: 'InvalidRequest' };
   return {
     malformed: name.includes('Policy') ? 'MalformedPolicy' : 'MalformedXML',
     notText: /Policy|Cors|PublicAccess/.test(name) ? 'InvalidRequest' : 'MalformedXML',
@@ -191,6 +194,7 @@ describe('the same requests without a defect', () => {
     const wire = goodPayloads[mode]?.(draftOf(route, store.names), store.signer) as Wire;
     const reply = await store.send(wire);
     if (route.body === 'object') expect([reply.status, reply.body.toString()]).toEqual([200, '']);
+    else if (route.batchOf !== undefined && /^(un|pre)signed/.test(mode)) expect(shown(wire, reply)).toBe('AccessDenied');
     else expect(codesOfPayloads).not.toContain(shown(wire, reply));
   });
 });

@@ -4,6 +4,7 @@ import { isCopysetError, throwIfBug } from '../../../../base/errors.ts';
 import type { ByteSource } from '../../../../base/streams/byte-source.ts';
 import { assignRequestTo } from '../../../../base/teams/current-team.ts';
 import { anonymousTeam } from '../../../../base/teams/team.ts';
+import { maxArchiveBytes } from '../../../../contracts/s3/batch.ts';
 import type { AuthorizedRequest, RequestToForward } from '../../authorizer.ts';
 import { type Destination, hasMoved } from '../../forwarding.ts';
 import type { Reply } from '../../operation.ts';
@@ -74,9 +75,10 @@ export async function serveOrForward(
   serveHere: (request: RunningRequest, authorized: AuthorizedRequest, incoming: IncomingBody) => Promise<Reply>,
 ): Promise<Reply> {
   const { s3Api, limits } = request.context;
-  // Signed chunks add to the size of a document.
-  const maxBytes = authorized.operation.body === 'document' ? 2 * limits.maxDocumentBytes : 0;
-  const body = new RepeatableBody(incoming.source, maxBytes);
+  const { operation, isAtReplica } = authorized;
+  const kept = { none: 0, object: 0, document: limits.maxDocumentBytes, archive: isAtReplica ? maxArchiveBytes : 0 };
+  // Signed chunks add to the size of a body.
+  const body = new RepeatableBody(incoming.source, 2 * kept[operation.body]);
   try {
     return await serveHere(request, authorized, { ...incoming, source: body });
   } catch (error) {

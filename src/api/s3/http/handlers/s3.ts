@@ -4,8 +4,10 @@ import { raceAbort } from '../../../../base/async/abort.ts';
 import { settlesWithin } from '../../../../base/clock.ts';
 import type { AuthorizedRequest } from '../../authorizer.ts';
 import { actionOf, type Reply } from '../../operation.ts';
+import { RepeatableBody } from '../../repeatable-body.ts';
 import type { IncomingBody } from '../../s3-api.ts';
 import type { RunningRequest } from '../running-request.ts';
+import { BatchRunner } from './entries.ts';
 import { followFailover, forwardOnce, serveOrForward } from './forward.ts';
 
 export async function serveS3Request(request: RunningRequest): Promise<Reply> {
@@ -34,13 +36,16 @@ export async function serveS3Request(request: RunningRequest): Promise<Reply> {
   const audit = method === 'GET' || method === 'HEAD' || isUrgent ? undefined : request.openAudit();
   const auditWait = authorizesKeys ? undefined : audit?.begin();
   if (auditWait !== undefined) await auditWait;
-  const incoming = { audit, source, requester, requestId: request.id, signal, link: admission.link };
+  if (request.edgeHeaders !== undefined && readsBody)
+    request.keptBody = new RepeatableBody(source, 2 * context.limits.maxDocumentBytes);
+  const incoming = { audit, source: request.keptBody ?? source, requester, requestId: request.id, signal, link: admission.link };
   if (authorized.ownSite === undefined) return await serveHere(request, authorized, incoming);
   return await serveOrForward(request, authorized, incoming, serveHere);
 }
 
 async function serveHere(request: RunningRequest, authorized: AuthorizedRequest, incoming: IncomingBody) {
-  const reply = await request.context.s3Api.serve(authorized, incoming);
+  const entryRunner = authorized.operation.batchOf && new BatchRunner(request, authorized, incoming);
+  const reply = await request.context.s3Api.serve(authorized, entryRunner ? { ...incoming, entryRunner } : incoming);
   return reply.body.kind === 'late' ? await chooseReply(reply, request) : reply;
 }
 
