@@ -1,4 +1,4 @@
-"""Checkpoints, locks and a cache for programs that use the Copyset object store.
+"""Checkpoints, samples, locks and a cache for programs that use the Copyset object store.
 
 The endpoint and the credentials come from the standard AWS settings, unless a call names an `endpoint_url` or a
 `profile`. All times are in seconds. Wrong arguments raise `ValueError`, and all other exceptions derive from `Error`.
@@ -20,6 +20,7 @@ from ._errors import (
     TooSmall,
     Unavailable,
 )
+from ._get_many import get_many
 from ._locks import Lock, lock
 from ._upload import upload
 from ._wait import wait
@@ -41,6 +42,7 @@ __all__ = [
     "Unavailable",
     "checkpoints",
     "commit",
+    "get_many",
     "keep",
     "latest",
     "lock",

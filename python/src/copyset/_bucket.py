@@ -11,12 +11,14 @@ from ._attempts import patiently
 from ._connection import AT_HOME, Connection, error_of
 from ._errors import Unavailable
 from ._fences import set_fence
+from ._listing import list_objects
 
 
 class Bucket:
     """Threads may share a bucket. It reads from the home, because its callers write according to what they read."""
 
     def __init__(self, connection: Connection, name: str, timeout: float, fence: str | None = None) -> None:
+        self._connection = connection
         self._name = name
         self._timeout = timeout
         # The retries of botocore would draw from the global random generator, which belongs to the training.
@@ -41,14 +43,7 @@ class Bucket:
 
     def sizes(self, prefix: str) -> dict[str, int]:
         """Returns the size of each object with this prefix, by its key."""
-        sizes: dict[str, int] = {}
-        position: dict[str, str] = {}
-        while True:
-            page = self.call("list_objects_v2", Prefix=prefix, **position)
-            sizes.update((each["Key"], each["Size"]) for each in page.get("Contents", []))
-            if not page["IsTruncated"]:
-                return sizes
-            position = {"ContinuationToken": page["NextContinuationToken"]}
+        return dict(list_objects(self._connection, self._name, prefix, self._timeout, AT_HOME))
 
     def read(self, key: str) -> Any:
         """Returns the response of `get_object`, whose `Body` is bytes."""
@@ -64,6 +59,7 @@ class Bucket:
 
     def close(self) -> None:
         self._client.close()
+        self._connection.close()
 
 
 def _read_at_home(request: AWSRequest, **_: object) -> None:

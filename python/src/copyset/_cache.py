@@ -1,10 +1,9 @@
 """A cache on top of an ordinary bucket. A value is an object, and its lifetime is its Cache-Control `max-age`."""
 
-import os
 import re
 from email.utils import parsedate_to_datetime
 
-from ._connection import MAX_BODY_BYTES, Connection, Reply, parse_url
+from ._connection import MAX_BODY_BYTES, ConnectionPerProcess, Reply, parse_url
 from ._errors import Refused
 
 
@@ -19,13 +18,12 @@ class Cache:
         self, url: str, *, timeout: float = 10, endpoint_url: str | None = None, profile: str | None = None
     ) -> None:
         self._folder = "/".join(parse_url(url)).removesuffix("/")
-        self._settings = (endpoint_url, profile, timeout)
-        self._by_process: dict[int, Connection] = {}
+        self._connections = ConnectionPerProcess(endpoint_url, profile, timeout)
 
     def get(self, name: str) -> bytes | None:
         """Returns None if the value does not exist or has expired. A missing bucket raises `Refused`."""
         try:
-            reply = self._connection().send("GET", self._path(name))
+            reply = self._connections.get().send("GET", self._path(name))
         except Refused as error:
             if error.code == "NoSuchKey":
                 return None
@@ -42,25 +40,15 @@ class Cache:
         if ttl is not None and ttl < 0:
             raise ValueError(f"ttl must be a number of seconds, not {ttl}")
         headers = {} if ttl is None else {"Cache-Control": f"max-age={int(ttl)}"}
-        self._connection().send("PUT", self._path(name), headers=headers, body=value)
+        self._connections.get().send("PUT", self._path(name), headers=headers, body=value)
 
     def delete(self, name: str) -> None:
         """Deletes the value if it exists."""
-        self._connection().send("DELETE", self._path(name))
+        self._connections.get().send("DELETE", self._path(name))
 
     def close(self) -> None:
         """Closes the idle connections. A later call opens a new one."""
-        if connection := self._by_process.pop(os.getpid(), None):
-            connection.close()
-
-    def __getstate__(self) -> dict[str, object]:
-        return {**self.__dict__, "_by_process": {}}
-
-    def _connection(self) -> Connection:
-        # A forked process that used its parent's socket could receive the parent's value.
-        if os.getpid() not in self._by_process:
-            self._by_process[os.getpid()] = Connection(*self._settings)
-        return self._by_process[os.getpid()]
+        self._connections.close()
 
     def _path(self, name: str) -> str:
         if not name:

@@ -3,11 +3,12 @@
 import json
 import os
 import re
-from collections.abc import Mapping
-from contextlib import closing
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from html import unescape
-from typing import Any
+from io import BufferedReader
+from typing import Any, BinaryIO
 from urllib.parse import quote, urlencode
 
 from botocore.auth import S3SigV4Auth
@@ -26,6 +27,7 @@ MAX_BODY_BYTES = 16 * 2**20
 # Only the bucket's home knows the newest writes, and which sites have them.
 AT_HOME = {"x-copyset-read": "home"}
 _MIN_REQUEST_TIMEOUT, _MAX_REQUEST_TIMEOUT = 5, 30
+_BUFFER_BYTES = 2**17
 
 
 def parse_url(url: str) -> tuple[str, str]:
@@ -88,6 +90,25 @@ class Connection:
         body: bytes = b"",
     ) -> Reply:
         """Makes one attempt. `path` is BUCKET or BUCKET/KEY. Raises `Refused` or `Unavailable`."""
+        with self.stream(method, path, query=query, headers=headers, body=body) as (reply_headers, stream):
+            content = bytearray()
+            while chunk := stream.read(_BUFFER_BYTES):
+                content += chunk
+                if len(content) > MAX_BODY_BYTES:
+                    raise Error(f"the reply for s3://{path} is larger than 16 MiB")
+        return Reply(reply_headers, bytes(content))
+
+    @contextmanager
+    def stream(
+        self,
+        method: str,
+        path: str,
+        *,
+        query: Mapping[str, object] | None = None,
+        headers: Mapping[str, str] | None = None,
+        body: bytes = b"",
+    ) -> Iterator[tuple[Mapping[str, str], BinaryIO]]:
+        """Like `send`, but yields the reply's headers and its unread body, which may have any size."""
         url = f"{self._endpoint}/{quote(path)}"
         if query:
             url += "?" + urlencode(query, quote_via=quote)
@@ -96,16 +117,21 @@ class Connection:
             # Temporary credentials may be refreshed at any time, so one signature must use a frozen copy.
             S3SigV4Auth(self._credentials.get_frozen_credentials(), "s3", self._region).add_auth(request)
             response = self._http.send(request.prepare())
-            # Since version 1.45.16, botocore has already read the body of an error.
-            content = response.content if response.status_code >= 300 else _read_body(response.raw, path)
+            if response.status_code >= 300:
+                fields = re.findall(r"<(Code|Message)>([^<]*)<", response.content.decode(errors="replace"))
+                raise error_of(path, response.status_code, {name: unescape(text) for name, text in fields})
+            raw: Any = response.raw
+            # Version 1 of urllib3 would accept a body that was cut short.
+            raw.enforce_content_length = True
+            # The buffer may still hold data when urllib3 has read the last byte.
+            raw.auto_close = False
+            # A body that was read to its end has returned its socket to the pool. Otherwise, this closes the socket.
+            with BufferedReader(raw, _BUFFER_BYTES) as stream:
+                yield {name.lower(): value for name, value in response.headers.items()}, stream
         except ClientError as cause:
             raise ConfigurationError(f"the temporary credentials could not be refreshed: {cause}") from cause
         except (BotoCoreError, HTTPError) as cause:
             raise Unavailable(f"the request to {self._endpoint} failed: {cause}") from cause
-        if response.status_code >= 300:
-            fields = re.findall(r"<(Code|Message)>([^<]*)<", content.decode(errors="replace"))
-            raise error_of(path, response.status_code, {name: unescape(text) for name, text in fields})
-        return Reply({name.lower(): value for name, value in response.headers.items()}, content)
 
     def create_client(self, config: Config) -> Any:
         """Returns botocore's client for the standard operations of S3. The caller closes it."""
@@ -115,21 +141,35 @@ class Connection:
         self._http.close()
 
 
+class ConnectionPerProcess:
+    """Gives each process a connection of its own, after a fork and after pickling."""
+
+    def __init__(self, endpoint_url: str | None, profile: str | None, timeout: float) -> None:
+        self._settings = (endpoint_url, profile, timeout)
+        self._by_process: dict[int, Connection] = {}
+
+    def get(self) -> Connection:
+        # A forked process that used its parent's socket could receive the parent's reply.
+        if os.getpid() not in self._by_process:
+            self._by_process[os.getpid()] = Connection(*self._settings)
+        return self._by_process[os.getpid()]
+
+    def close(self) -> None:
+        if connection := self._by_process.pop(os.getpid(), None):
+            connection.close()
+
+    def __getstate__(self) -> dict[str, object]:
+        return {**self.__dict__, "_by_process": {}}
+
+
 def connect(endpoint_url: str | None, profile: str | None, timeout: float) -> closing[Connection]:
     """Returns a connection for a call that repeats its requests for `timeout` seconds."""
-    return closing(Connection(endpoint_url, profile, min(_MAX_REQUEST_TIMEOUT, max(_MIN_REQUEST_TIMEOUT, timeout))))
+    return closing(Connection(endpoint_url, profile, request_timeout(timeout)))
 
 
-def _read_body(raw: Any, path: str) -> bytes:
-    # Version 1 of urllib3 would accept a body that was cut short.
-    raw.enforce_content_length = True
-    content = bytearray()
-    while chunk := raw.read(2**20):
-        content += chunk
-        if len(content) > MAX_BODY_BYTES:
-            raw.close()
-            raise Error(f"the reply for s3://{path} is larger than 16 MiB")
-    return bytes(content)
+def request_timeout(timeout: float) -> float:
+    """Returns the seconds of silence that end one request of a call that repeats it for `timeout` seconds."""
+    return min(_MAX_REQUEST_TIMEOUT, max(_MIN_REQUEST_TIMEOUT, timeout))
 
 
 def error_of(path: str, status: int, fields: Mapping[str, Any]) -> Error:

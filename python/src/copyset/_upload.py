@@ -14,10 +14,9 @@ from ._commit import Save
 from ._errors import Error
 from ._files import File, find_files, in_parallel, send_files
 from ._group import Gather, Group
+from ._listing import LAST_NAMES, is_folder_marker
 from ._locks import Lock
 
-# Spark, DCP and others read no commits, and take these files to mean that their folder is whole.
-_LAST_NAMES = [".metadata", "meta.pt", "commit_success.txt", "_SUCCESS"]
 # Orbax gives its files new names in each save, so a job that was killed in an upload must recognize what that left.
 _SENT_TO = "copyset-upload"
 
@@ -74,7 +73,7 @@ def upload(
                 raise ValueError(f"{place} has the commits of a run; name the folder of one checkpoint")
         save.check_step()
         earlier = save.check_not_kept()
-        present = {key for key, size in old.items() if not _is_folder_marker(key, size)}
+        present = {key for key, size in old.items() if not is_folder_marker(key, size)}
         listed = _listed_keys(bucket, earlier["commitKey"], run_of(prefix)) if "commitKey" in earlier else set()
         for key in sorted(present - listed):
             if bucket.call("head_object", Key=key)["Metadata"].get(_SENT_TO) != sent_to:
@@ -114,10 +113,6 @@ def _choose_senders(found: list[dict[str, File]]) -> dict[str, int]:
     return senders
 
 
-def _is_folder_marker(key: str, size: int) -> bool:
-    return size == 0 and key.endswith(("/", "_$folder$"))
-
-
 def _listed_keys(bucket: Bucket, commit_key: str, run: str) -> set[str]:
     # The list of files is the first of the commit's JSON documents.
     commit, _ = json.JSONDecoder().raw_decode(bucket.read(commit_key)["Body"].decode())
@@ -126,7 +121,7 @@ def _listed_keys(bucket: Bucket, commit_key: str, run: str) -> set[str]:
 
 def _delete_old_files(bucket: Bucket, old: Mapping[str, int], new: Mapping[str, int]) -> None:
     """Deletes the last files of an earlier save, and then the files that will not be replaced."""
-    doomed = (key for key in old if _round_of(key) or (key not in new and not _is_folder_marker(key, old[key])))
+    doomed = (key for key in old if _round_of(key) or (key not in new and not is_folder_marker(key, old[key])))
     for keys in reversed(_in_rounds(doomed)):
         in_parallel(partial(bucket.call, "delete_object", Key=key) for key in keys)
 
@@ -138,4 +133,4 @@ def _in_rounds(keys: Iterable[str]) -> list[list[str]]:
 
 def _round_of(key: str) -> tuple[int, ...]:
     *folders, name = key.split("/")
-    return (-len(folders), _LAST_NAMES.index(name)) if name in _LAST_NAMES else ()
+    return (-len(folders), LAST_NAMES.index(name)) if name in LAST_NAMES else ()

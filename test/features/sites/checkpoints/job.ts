@@ -9,8 +9,9 @@ import { programsOf } from '../../../project/deploy/conda.ts';
 import type { S3Target } from '../../../support/client.ts';
 
 /** Debian's PyTorch is older than `torch.distributed.checkpoint`, so it comes from conda-forge. */
-export async function installTorch(): Promise<PythonTool | Missing> {
-  const programs = await programsOf('pytorch', ['python=3.14', 'pytorch-cpu=2.*', 's3fs', 'numpy']);
+export async function installTorch(version = '3.14'): Promise<PythonTool | Missing> {
+  const name = version === '3.14' ? 'pytorch' : `pytorch-${version}`;
+  const programs = await programsOf(name, [`python=${version}`, 'pytorch-cpu=2.*', 's3fs', 'numpy']);
   return 'missing' in programs ? programs : { python: join(programs.bin, 'python') };
 }
 
