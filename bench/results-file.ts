@@ -10,6 +10,7 @@ const resultsFile = new URL('../docs/benchmarks.md', import.meta.url);
 export type ResultSection =
   | 'peers'
   | 'transfers'
+  | `commands${'' | '-tls' | '-nodes'}`
   | `large-store-${string}`
   | 'scaling'
   | 'scale'

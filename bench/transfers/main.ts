@@ -25,7 +25,6 @@ import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { assert } from '../../src/base/assert.ts';
 import { MiB } from '../../src/base/units.ts';
 import { programsOf } from '../../test/project/deploy/conda.ts';
 import { whyNoEtcd } from '../../tools/engines/etcd.ts';
@@ -35,12 +34,12 @@ import { loadProgram } from '../load/program.ts';
 import { loadText, machine } from '../machine.ts';
 import { cacheFolder, installPeer } from '../peers/packages.ts';
 import { writeResult } from '../results-file.ts';
-import { inPrivateNetwork, whyNoPrivateNetwork } from '../run/private-network.ts';
+import { restartInIsolation } from './isolation.ts';
 import { measure, measureWhole, type Sample, waitForIdleMachine } from './measure.ts';
 import { profile, profilingEnvironment } from './profile.ts';
 import { linesOf, ownName, peerName, type Result, tablesOf } from './report.ts';
 import { type Row, rows } from './rows.ts';
-import { minioAddress, type Place, type Store, startCopyset, startMinio } from './stores.ts';
+import { type Place, type Store, startCopyset, startMinio } from './stores.ts';
 
 type Options = ReturnType<typeof readOptions>;
 type Contender = { readonly name: string; readonly start: (row: Row, place: Place) => Promise<Store> };
@@ -77,18 +76,6 @@ function readOptions(args: readonly string[]) {
     warmUps: wholeNumber('--warm-ups', Number(values['warm-ups'] ?? (values.quick ? 1 : 4))),
     clones: values.baseline.map(readBaseline),
   };
-}
-
-/**
- * Replaces this process by one in a private network, if that is possible. It lacks the variables of our launcher,
- * because they would override those of a baseline's launcher.
- */
-function restartInIsolation(): void {
-  const command = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
-  const isolated = whyNoPrivateNetwork() === undefined ? inPrivateNetwork(command, minioAddress) : command;
-  const kept = Object.entries(process.env).filter(([name]) => !/^(MALLOC|UV)_/.test(name));
-  assert(process.execve !== undefined, 'Linux and macOS have execve');
-  process.execve('/usr/bin/env', ['env', 'BENCH_IS_ISOLATED=1', ...isolated], Object.fromEntries(kept));
 }
 
 /** Returns the absolute path, with a slash at its end. Throws if Copyset cannot run there. */
@@ -149,7 +136,7 @@ async function main(options: Options): Promise<void> {
   const awsProgram = aws && join(aws.bin, 'aws');
   const whyNoSite = chosen.some(({ layout }) => layout === 'site') ? whyNoEtcd() : undefined;
   if (whyNoSite !== undefined) throw new Error(whyNoSite);
-  if (process.env.BENCH_IS_ISOLATED === undefined) restartInIsolation();
+  restartInIsolation();
 
   const environment = options.profile === undefined ? [] : profilingEnvironment;
   const contenders = [ownRoot, ...clones].map(

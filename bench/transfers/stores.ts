@@ -1,4 +1,6 @@
-/** Starts Copyset and MinIO with TLS, in the layouts that the rows need. All their disks are directories. */
+/**
+ * Starts Copyset and MinIO, by default with TLS, in the layouts that the rows need. All their disks are directories.
+ */
 import { mkdir, rename, writeFile } from 'node:fs/promises';
 import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
@@ -29,6 +31,8 @@ export type Setup = {
   /** MinIO keeps its default, and computes the MD5 anyway. */
   readonly withoutMd5?: boolean;
   readonly isEncrypted?: boolean;
+  /** Only for a single server. */
+  readonly withoutTls?: boolean;
   /** The erasure code of Copyset's bucket. */
   readonly erasure?: string;
 };
@@ -68,7 +72,7 @@ export async function startCopyset(setup: Setup, place: Place, version: Version)
   const [secret, masterKey] = [join(place.folder, 'secret'), join(place.folder, 'master-key')];
   await writeFile(secret, serviceKey.secretAccessKey, { mode: 0o600 });
   if (isEncrypted) await new CopysetProgram(['encryption', 'create-master-key', masterKey], version).ended;
-  const launch = await launcherFor(place, version);
+  const launch = await launcherFor(place, version, !setup.withoutTls);
   const startNode = (volumes: readonly string[], at: number) =>
     launch(`node${at}`, [
       ...['serve', '--threads', version.threads, '--volumes', volumes.join()],
@@ -103,19 +107,30 @@ export async function startCopyset(setup: Setup, place: Place, version: Version)
 type Server = { readonly directory: string; readonly pid: number; readonly endpoint: HttpEndpoint };
 type Launcher = (name: string, command: readonly string[]) => Promise<Server>;
 
-async function launcherFor({ folder, stack }: Place, { root, environment }: Version): Promise<Launcher> {
+async function launcherFor(
+  { folder, stack }: Place,
+  { root, environment }: Version,
+  isTls: boolean,
+): Promise<Launcher> {
   const { cert, key } = await writeCertificate(folder);
   const ports = ['--listen', `${loopback}:0`, '--metrics-listen', `${loopback}:0`];
   return async (name, command) => {
     const directory = join(folder, name);
-    const args = [...command, '--json', '--dir', directory, '--tls-cert', cert, '--tls-key', key, ...ports];
+    const args = [
+      ...command,
+      '--json',
+      '--dir',
+      directory,
+      ...(isTls ? ['--tls-cert', cert, '--tls-key', key] : []),
+      ...ports,
+    ];
     const program = new CopysetProgram(args, { root, under: ['env', `--chdir=${folder}`, ...environment] });
     stack.defer(async () => {
       program.signal('SIGKILL');
       await program.ended;
     });
     const { ready } = await whenReady(program);
-    return { directory, pid: program.pid, endpoint: endpointAt(Number(new URL(ready.endpoint).port)) };
+    return { directory, pid: program.pid, endpoint: endpointAt(Number(new URL(ready.endpoint).port), isTls) };
   };
 }
 
@@ -150,7 +165,7 @@ export const minioAddress = '192.0.2.1';
 export async function startMinio(setup: Setup, place: Place, program: string): Promise<Store> {
   const { folder, stack } = place;
   const host = networkInterfaces().lo?.some(({ address }) => address === minioAddress) ? minioAddress : loopback;
-  const { pem } = await certificateFor(place, [{ address: host }]);
+  const { pem } = setup.withoutTls ? { pem: undefined } : await certificateFor(place, [{ address: host }]);
   const disks = await createDisks(setup, place);
   const ports = await Array.fromAsync(disks, () => freePort());
   const drives = disks.flatMap((paths, at) =>
@@ -172,14 +187,14 @@ export async function startMinio(setup: Setup, place: Place, program: string): P
     const args = ['server', '--quiet', '--certs-dir', folder, '--address', `${host}:${port}`, ...drives];
     pids.push(stack.adopt(await startServer(program, args, { host, port, env, isQuiet: true }), kill).pid);
   }
-  const endpoints = ports.map((port) => ({ ...endpointAt(port), host, ca: pem }));
+  const endpoints = ports.map((port) => ({ ...endpointAt(port, pem !== undefined), host, ...(pem && { ca: pem }) }));
   await makeBucket(endpoints[0] as HttpEndpoint);
   await prepareBucket(endpoints, setup);
   return { endpoints, pids, mainThreads: [], loseTwoDisks: () => removeTwo(disks) };
 }
 
-function endpointAt(port: number): HttpEndpoint {
-  return { host: loopback, port, isTls: true, ...serviceKey };
+function endpointAt(port: number, isTls: boolean): HttpEndpoint {
+  return { host: loopback, port, isTls, ...serviceKey };
 }
 
 /** Returns the disks of each node. */
