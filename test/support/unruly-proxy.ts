@@ -17,9 +17,15 @@ export type Unruly = 'throttle' | 'fail' | 'full' | 'deny' | 'cut' | 'lose' | 'h
 
 export type Asked = { readonly method: string; readonly target: string };
 
+export const isBatch = ({ target }: Pick<Asked, 'target'>): boolean => /\?copyset-(get|head|put|copy)\b/.test(target);
+
+const passAll = () => undefined;
+
 export class UnrulyProxy {
   /** Chooses what happens to a request; undefined lets it pass. */
-  decide: (asked: Asked) => Unruly | undefined = () => undefined;
+  decide: (asked: Asked) => Unruly | undefined = passAll;
+  /** The hooks cannot see the entries of a batch. So a proxy with a hook refuses batches, unless this is set. */
+  passesBatches = false;
   /** A request waits for this, so that a test can change something at an exact step. */
   before: ((asked: Asked) => Promise<unknown> | undefined) | undefined;
   /** Returns headers that replace those of the endpoint's response. An empty list removes one. */
@@ -66,6 +72,8 @@ export class UnrulyProxy {
   async #handle(incoming: IncomingMessage, outgoing: ServerResponse): Promise<void> {
     const asked = { method: incoming.method ?? '', target: incoming.url ?? '' };
     this.asked.push(asked);
+    const hasHook = this.decide !== passAll || this.before !== undefined || this.changeHeaders !== undefined;
+    if (hasHook && !this.passesBatches && isBatch(asked)) return answer(outgoing, 501, 'NotImplemented');
     if (this.before !== undefined) await this.before(asked);
     const unruly = this.decide(asked);
     if (unruly === 'throttle') answer(outgoing, 503, 'SlowDown', { 'retry-after': '0' });

@@ -34,7 +34,8 @@ export const endpointOptionNames = [
 ] as const;
 export type EndpointCall = Pick<CommonCall<(typeof endpointOptionNames)[number]>, 'options' | 'origins'>;
 
-export type ConnectionUse = Partial<S3ClientLimits> & { readonly maxConnections: number; readonly userAgent?: string };
+export type ConnectionUse = Partial<S3ClientLimits> &
+  Pick<S3ClientOptions, 'userAgent' | 'usesBatches'> & { readonly maxConnections: number };
 
 /** How long a command waits for an endpoint that throttles it. */
 const patienceMs = 60_000;
@@ -102,13 +103,13 @@ export function blameService(error: unknown, { endpoint }: Connection, side: '--
 
 async function open(
   endpoint: Endpoint,
-  { userAgent, ...given }: ConnectionUse,
+  { userAgent, usesBatches, ...given }: ConnectionUse,
   { output }: CommandContext,
 ): Promise<Connection> {
   // A caller that counts the attempts has its own way to go on.
   const limits = { ...(given.maxAttempts === undefined && { patienceMs }), ...given };
   const { openS3Client } = await import('../../clients/s3/open-s3-client.ts');
-  const options = { ...endpoint, ...(userAgent !== undefined && { userAgent }), limits };
+  const options = { ...endpoint, ...(userAgent !== undefined && { userAgent }), usesBatches, limits };
   let notedAtMs = Number.NEGATIVE_INFINITY;
   const onWait = ({ message }: CopysetError) => {
     if (systemClock.monotonicMs() - notedAtMs < noteEveryMs) return;

@@ -29,6 +29,9 @@ import type { CheckpointCalls, CheckpointRuleChange } from '../../contracts/chec
 import type { ChecksumKind } from '../../contracts/s3/checksum.ts';
 import type { VersionLock } from '../../contracts/s3/object-lock.ts';
 
+/** Objects up to this size are kept in memory, and can share a request. */
+export const maxSmallBytes = 256 * 1024;
+
 export type S3Path = { readonly bucket: string; readonly key: string };
 export type S3UploadPath = S3Path & { readonly uploadId: string };
 
@@ -110,7 +113,12 @@ export type S3HeadOptions = S3VersionOptions & {
 };
 
 /** If `etag` is set and differs from the ETag of the source, the copy fails with `precondition_failed`. */
-export type S3CopySource = S3Path & { readonly etag?: string; readonly versionId?: string };
+export type S3CopySource = S3Path & {
+  readonly etag?: string;
+  readonly versionId?: string;
+  /** The size of the source, if it is known. Only a small one is copied in a batch. */
+  readonly bytes?: number;
+};
 
 /** The properties of an object. Throughout this API, ETags have no surrounding quotes. */
 export type S3ObjectInfo = WithChecksum & {
@@ -214,6 +222,14 @@ export type S3Client = CheckpointCalls<S3SiteOptions> & {
    * if the data exceeds `maxBytes`.
    */
   getBytes(path: S3Path, options: S3GetBytesOptions): Promise<Uint8Array>;
+  /**
+   * Reads an object of at most `maxSmallBytes` whole, with its metadata and checksum. `bytes` and `ifMatch` are its
+   * size and ETag in a listing.
+   */
+  getSmall(
+    path: S3Path,
+    options: S3VersionOptions & { readonly bytes: number; readonly ifMatch: string },
+  ): Promise<{ readonly info: S3ObjectInfo; readonly content: Uint8Array }>;
   head(path: S3Path, options?: S3HeadOptions): Promise<S3ObjectInfo>;
   getTags(path: S3Path, options?: S3VersionOptions): Promise<S3Tags>;
   /** Replaces all tags. */
@@ -307,6 +323,11 @@ export type S3ClientOptions = {
    * is lost. Changes of tags and settings are not fenced.
    */
   readonly fences?: ReadonlyMap<string, string>;
+  /**
+   * Set this for hundreds of concurrent calls. With Copyset, those for small objects then share requests. Calls that
+   * wait for a connection fail together if the endpoint turns out to be unreachable.
+   */
+  readonly usesBatches?: boolean | undefined;
   /** CA certificates in PEM format, used instead of those of the system. */
   readonly trustedAuthorities?: string;
   /**

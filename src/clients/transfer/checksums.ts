@@ -3,7 +3,6 @@
  * ETag that is an MD5. User metadata proves nothing, because clients such as s3fs resend it when they change the
  * content.
  */
-import { createReadStream } from 'node:fs';
 import { mapBounded } from '../../base/async/promises.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
@@ -49,7 +48,7 @@ export async function fingerprintOf(client: S3Client, { path, info }: StoredObje
 /** Whether a file of the right size has the content of the object. Returns undefined if that cannot be determined. */
 export async function hasSameContent(
   client: S3Client,
-  file: string,
+  file: () => AsyncIterable<Uint8Array>,
   object: StoredObject,
 ): Promise<boolean | undefined> {
   const fingerprint = await fingerprintOf(client, object);
@@ -61,9 +60,9 @@ export async function hasSameContent(
   return (parts !== undefined && (await fileMatches(file, { kind: 'md5', digest, parts }))) || undefined;
 }
 
-async function fileMatches(file: string, fingerprint: Fingerprint): Promise<boolean> {
+async function fileMatches(file: () => AsyncIterable<Uint8Array>, fingerprint: Fingerprint): Promise<boolean> {
   const verifier = new Verifier(fingerprint);
-  await verifier.addFile(file);
+  for await (const piece of file()) await verifier.add(piece);
   return verifier.matches();
 }
 
@@ -89,10 +88,6 @@ export class Verifier {
       rest = rest.subarray(piece.byteLength);
       if (this.#bytes === partEnd) this.#partDigests.push(await this.#finish());
     }
-  }
-
-  async addFile(path: string): Promise<void> {
-    for await (const chunk of createReadStream(path, { highWaterMark: 2 ** 20 })) await this.add(chunk as Uint8Array);
   }
 
   /** Whether the content matches the fingerprint. Call this once, after all content has been added. */

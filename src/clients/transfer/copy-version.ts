@@ -67,16 +67,23 @@ export type Copied = { readonly etag: string; readonly resumedBytes: number; rea
 
 export async function copyVersion(copy: VersionCopy, context: TransferContext): Promise<Copied> {
   const { source, name, version } = copy;
-  const { checksum, encryption, ...described } = await source.describe(name, version);
+  const { checksum, encryption, content, ...described } = await source.describe(name, version);
   const object = { ...withOrigin(described, copy), lock: copy.lock };
   const writeAs = (encryptedAs?: S3Encryption) =>
-    write({ ...copy, hidesMd5: hidesMd5(encryption) }, { object: { ...object, ...encryptedAs }, checksum }, context);
+    write(
+      { ...copy, hidesMd5: hidesMd5(encryption), content },
+      { object: { ...object, ...encryptedAs }, checksum },
+      context,
+    );
   const encrypted = encryption === undefined ? undefined : copy.encrypted;
   return { ...(await (encrypted?.write(copy.target, writeAs) ?? writeAs(copy.encryptedAs))), tags: object.tags ?? {} };
 }
 
 /** `hidesMd5` says that the ETag of the source is no MD5, however it looks. */
-type DescribedCopy = VersionCopy & { readonly hidesMd5: boolean };
+type DescribedCopy = VersionCopy & Prefetched & { readonly hidesMd5: boolean };
+
+/** The whole content, if it came with the description. It replaces the first read, and is verified like it. */
+type Prefetched = { readonly content?: Uint8Array | undefined };
 
 async function write(
   copy: DescribedCopy,
@@ -88,7 +95,8 @@ async function write(
   const needsOneRequest = whole !== undefined && !isCombinable(whole.kind) && version.bytes <= maxPutBytes;
   const parts = needsOneRequest ? undefined : ((await source.partsOf(name, version)) ?? chooseParts(version, context));
   if (parts !== undefined) return copyParts(copy, { object, parts, checksum }, context);
-  const etag = await context.pieces.use(1, () => putWhole(copy, { ...object, checksum: whole }, context));
+  const put = () => putWhole(copy, { ...object, checksum: whole }, context);
+  const etag = await (copy.content === undefined ? context.pieces.use(1, put) : put());
   context.onBytes(version.bytes);
   return { etag, resumedBytes: 0 };
 }
@@ -118,13 +126,13 @@ async function putWhole(
     verifiedContent({ ...copy, checksum: object.checksum }, (md5) => {
       sent = md5;
     });
+  const pieces = copy.content && (await Array.fromAsync(open()));
+  const body = pieces ?? { bytes: version.bytes, open };
   const put = (md5?: string) =>
-    withEncryption((onEncryption) =>
-      client.put(target, { bytes: version.bytes, open }, { ...object, ...condition, md5, onEncryption }),
-    );
+    withEncryption((onEncryption) => client.put(target, body, { ...object, ...condition, md5, onEncryption }));
   // The ETag of the source usually is its MD5, and otherwise the failed attempt yields that.
-  const needsMd5 = object.checksum === undefined && (object.lock !== undefined || hidesEtags(client, target));
-  const md5 = needsMd5 ? await likelyMd5(copy) : undefined;
+  const needsMd5 = object.checksum === undefined && (!!pieces || !!object.lock || hidesEtags(client, target));
+  const md5 = needsMd5 ? sent || (await likelyMd5(copy)) : undefined;
   const answer = await put(md5).catch((error: unknown) => {
     if (md5 === undefined || sent === '' || sent === md5) throw error;
     return put(sent);
@@ -151,7 +159,7 @@ async function md5OfExtraRead({ source, name, version, onSecondRead }: Content, 
 export type Content = Pick<VersionCopy, 'source' | 'name' | 'version' | 'onSecondRead'>;
 
 /** `checksum` is the one that the source has stored for the version. */
-type CheckedContent = Content & Partial<WithChecksum>;
+type CheckedContent = Content & Partial<WithChecksum> & Prefetched;
 
 /**
  * Yields the content of a version. Throws before the last piece if the content fails verification against the source.
@@ -170,7 +178,7 @@ export function verifiedContent(content: CheckedContent, onMd5: (md5: string) =>
  * piece, so that a request with wrong content never completes.
  */
 async function* readAndHash(
-  { source, name, version, checksum }: CheckedContent,
+  { source, name, version, checksum, content }: CheckedContent,
   range: ByteRange,
   check: (md5: string, checksum: S3Checksum | undefined) => Promise<void>,
 ): AsyncGenerator<Uint8Array> {
@@ -178,7 +186,7 @@ async function* readAndHash(
   const kind = source.verifiesReads ? undefined : checksum?.kind;
   const hasher = kind && (await startChecksum(kind));
   let last: Uint8Array | undefined;
-  for await (const piece of source.read(name, version, range)) {
+  for await (const piece of content ? [content.subarray(range.from, range.to)] : source.read(name, version, range)) {
     if (last !== undefined) yield last;
     hash.update(piece);
     hasher?.update(piece);

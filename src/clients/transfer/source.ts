@@ -46,8 +46,11 @@ export type ImportSource = {
   objects(options?: CallOptions): AsyncIterable<SourceObject>;
   /** Whether a version exists. The import uses this to double-check a version that is missing from the listing. */
   has(name: string, versionId: string): Promise<boolean>;
-  /** Reads the headers, tags, encryption and stored checksum of a version. */
-  describe(name: string, version: SourceVersion): Promise<S3NewObject & { readonly checksum?: S3Checksum | undefined }>;
+  /** Reads the headers, tags, encryption and stored checksum of a version. A small one may come with its content. */
+  describe(
+    name: string,
+    version: SourceVersion,
+  ): Promise<S3NewObject & { readonly checksum?: S3Checksum | undefined; readonly content?: Uint8Array | undefined }>;
   /** Reads the tags of a version. Returns undefined if the source does not support tags or denies access to them. */
   tagsOf(name: string, version: SourceVersion): Promise<S3Tags | undefined>;
   /** The parts of a multipart object. Returns undefined for other objects, which the import may split as it likes. */

@@ -1,18 +1,26 @@
 /** The types and limits that all transfers share. */
 
 import type { Semaphore } from '../../base/async/semaphore.ts';
-import type { S3Client, S3ClientOptions, S3NewObject } from '../s3/client.ts';
+import { maxSmallBytes, type S3Client, type S3ClientOptions, type S3NewObject } from '../s3/client.ts';
 import type { UploadStates } from './upload-states.ts';
 
 export type TransferContext = {
   readonly client: Connection;
-  /** Limits how many small objects and parts of large ones are transferred in parallel. */
+  /** Limits how many objects and parts are transferred in parallel. Small objects are limited by `shareOf`. */
   readonly pieces: Semaphore;
   readonly partBytes: number;
   readonly states: Pick<UploadStates, 'find' | 'keep' | 'forget'>;
   /** Reports that this many more bytes have been copied. */
   readonly onBytes: (bytes: number) => void;
 };
+
+/**
+ * How much of one of the `parallel` places an object takes. Batches need hundreds of small objects at once, and 4 MiB
+ * of them count like one part. With a single place, objects are copied strictly one after the other.
+ */
+export function shareOf(bytes: number, parallel: number): number {
+  return parallel === 1 || bytes > maxSmallBytes ? 1 : bytes / (4 * 2 ** 20);
+}
 
 /** The byte range [from, to). */
 export type ByteRange = { readonly from: number; readonly to: number };

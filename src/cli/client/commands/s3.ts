@@ -1,5 +1,6 @@
 /** The commands for objects and local files, as in `aws s3`. `rm` has its own file. */
 
+import { Semaphore } from '../../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import type { S3Client, S3ListedObject, S3ListedVersion } from '../../../clients/s3/client.ts';
@@ -185,8 +186,8 @@ const mv = defineCommand({
   run: (call, context) => runTransfers(call, context, { ...call.options, move: true }),
 });
 
-/** `cat` reads an object in pieces, which are retried separately. */
-const pieceBytes = 8 * 2 ** 20;
+/** The reader is usually slower than a few connections. */
+const catPieces = 4;
 
 const cat = defineCommand({
   name: 'cat',
@@ -199,13 +200,10 @@ const cat = defineCommand({
     using client = await connectS3(call, context);
     const { versionId } = call.options;
     const version = versionId === undefined ? {} : { versionId };
-    const { bytes, etag } = await headObject(client, source, version);
-    for (let from = 0; from < bytes; from += pieceBytes) {
-      const range = { from, to: Math.min(bytes, from + pieceBytes) };
-      await context.terminal.outBytes(
-        await client.getBytes(source, { ...version, range, ifMatch: etag, maxBytes: pieceBytes }),
-      );
-    }
+    const info = await headObject(client, source, version);
+    const { readPieces } = await import('../transfer/read-pieces.ts');
+    const pieces = new Semaphore('pieces of the object', catPieces, catPieces);
+    await readPieces({ source, versionId, info, from: 0 }, context.terminal.outBytes, { client, pieces });
     return exitCodes.ok;
   },
 });

@@ -30,8 +30,9 @@ import { toCommandError, withHint } from '../../common/report-error.ts';
 import { parseTarget, prefixBelow, printS3Location, type S3Location } from '../../common/s3-location.ts';
 import { TransferProgress } from '../../common/transfer-progress.ts';
 import type { Call } from '../options/table.ts';
+import { infoOf } from '../transfer/comparisons.ts';
 import { downloadFile, type RemoteFile } from '../transfer/download.ts';
-import { infoOf, isDirectory, keyFor, lastName } from '../transfer/plan-transfers.ts';
+import { isDirectory, keyFor, lastName } from '../transfer/plan-transfers.ts';
 import { runInOrder } from '../transfer/run-in-order.ts';
 import { contextOf, filterOf, runAll, runOne, type transferOptionNames } from '../transfer/run-transfers.ts';
 import { openSource } from '../transfer/source-file.ts';
@@ -209,6 +210,7 @@ async function hasContent(path: string, file: HubFile): Promise<boolean> {
   const found = await lstat(path).catch(() => undefined);
   if (!found?.isFile() || found.size !== file.size) return false;
   const verifier = await verifierOf(file);
-  await verifier.addFile(path);
+  await using source = await openSource(path);
+  for await (const piece of source.scan()) await verifier.add(piece);
   return verifier.matches();
 }

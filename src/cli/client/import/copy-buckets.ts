@@ -82,7 +82,7 @@ type Buckets = { readonly from: S3Location; readonly to: S3Location };
  */
 export function connectionUse({ options }: CopyCall) {
   // This user agent makes a Copyset server return MD5s as ETags.
-  return { ...jobLimits, maxConnections: 2 * options.parallel + 8, userAgent: 'copyset-import' };
+  return { ...jobLimits, maxConnections: 2 * options.parallel + 8, userAgent: 'copyset-import', usesBatches: true };
 }
 
 export async function copyBuckets(call: CopyCall, context: CommandContext, ends: S3Ends): Promise<ExitCode> {
@@ -164,7 +164,8 @@ async function copyBucket(call: CopyCall, context: CommandContext, copy: BucketC
   const { dryRun, currentOnly } = call.options;
   const { from, to, target } = copy;
   const versioning = currentOnly ? 'never' : await versioningOf(copy.source, from.bucket);
-  const source = openS3Source(copy.source, from, { versioning, hasMd5Etags: copy.hasMd5Etags });
+  const countsTags = (await copy.source.isMinio(from.bucket).catch(throwIfBug)) === true;
+  const source = openS3Source(copy.source, from, { versioning, hasMd5Etags: copy.hasMd5Etags, countsTags });
   const keepsSettings = isOtherHalf(call) && (await hasBucket(target, to.bucket));
   const isWhole = from.key === '' && to.key === '';
   if (copy.isExport && !isOtherHalf(call)) await refuseToPublish(copy, isWhole);

@@ -84,7 +84,7 @@ test('nothing is deleted that a client wrote, or whose absence the source does n
   await expectEqual();
   await source.client.delete(source.object('a'));
   expect((await runImport('--dry-run')).last).not.toHaveProperty('asOf');
-  source.proxy.next(1, 'deny', ({ method }) => method === 'HEAD');
+  source.proxy.next(1, 'deny', ({ target }) => target.startsWith('/bucket/home/'));
   await expectFailure({ deleted: 0 });
   await target.putObjects({ notes: 'the only copy' });
   await expectFailure({ deleted: 1, foreign: 1 });

@@ -8,6 +8,7 @@ import type { S3Condition, S3Tags } from '../../../clients/s3/client.ts';
 import { type Copied, copyVersion, type VersionCopy } from '../../../clients/transfer/copy-version.ts';
 import { unlessDenied } from '../../../clients/transfer/denied.ts';
 import { isSourceChanged, originOf, type SourceVersion } from '../../../clients/transfer/source.ts';
+import { shareOf } from '../../../clients/transfer/transfer.ts';
 import { isMark } from '../../../contracts/checkpoints/commit-keys.ts';
 import { type CopyResult, copyInOrder } from '../../../contracts/checkpoints/last-files/copy-order.ts';
 import { isLastFile } from '../../../contracts/checkpoints/last-files/names.ts';
@@ -68,6 +69,8 @@ export async function importObjects(given: ImportJob, listing: ListingFile): Pro
   }
   await copyInOrder(listBoth(job, listing), {
     atOnce: transfer.pieces.capacity,
+    // A cache has reserved the quota for only a few copies at once.
+    shareOf: cache ? undefined : ({ versions }) => shareOf(bytesOf(versions), transfer.pieces.capacity),
     // A directory that cannot be listed stands for its files.
     keyOf: ({ name, problem }) => name + (problem === undefined ? '' : '*'),
     copy: (object, heldBack) => {

@@ -65,7 +65,7 @@ describe.each([
 
   test('holds back a last file after a failure, and deletes it first', async () => {
     await source.putObjects({ ...saved('old'), other: '' });
-    source.proxy.next(1, 'deny', (asked) => asked.method === 'HEAD' && asked.target.includes('t/b'));
+    source.proxy.next(1, 'deny', (asked) => /t\/b(?!.*tagging)/.test(asked.target));
     expect((await runImport()).code).toBe(3);
     expect(await target.api.keys()).not.toContain('home/t/_SUCCESS');
     expect((await runImport()).code).toBe(0);

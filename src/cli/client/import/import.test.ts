@@ -12,6 +12,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { KiB } from '../../../base/units.ts';
 import type { S3Client } from '../../../clients/s3/client.ts';
+import { maxSmallBytes } from '../../../clients/s3/client.ts';
 import { openS3Client } from '../../../clients/s3/open-s3-client.ts';
 import { createOutput } from '../../../clients/terminal/print.ts';
 import type { ImportSource } from '../../../clients/transfer/source.ts';
@@ -362,6 +363,10 @@ async function importHooked(onRead: (name: string, range: ByteRange) => unknown,
   );
   const hooked: ImportSource = {
     ...opened,
+    describe: async (name, version) => {
+      if (version.bytes <= maxSmallBytes) await onRead(name, { from: 0, to: version.bytes });
+      return await opened.describe(name, version);
+    },
     read: async function* (name, version, range) {
       await onRead(name, range);
       yield* opened.read(name, version, range);

@@ -3,7 +3,7 @@
  * list its target.
  */
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { S3Client, S3ListedObject } from '../../../clients/s3/client.ts';
+import { maxSmallBytes, type S3Client, type S3ListedObject } from '../../../clients/s3/client.ts';
 import { partsOf } from '../../../clients/transfer/checksums.ts';
 import { checkKey, isArchived, unlessDenied } from '../../../clients/transfer/denied.ts';
 import {
@@ -22,6 +22,8 @@ type SourceOptions = {
   readonly versioning: Versioning | undefined;
   readonly hasMd5Etags: boolean;
   readonly withoutTags?: boolean;
+  /** Whether the service says with every object if it has tags. MinIO does, whatever the key's permissions are. */
+  readonly countsTags?: boolean | undefined;
 };
 
 /**
@@ -31,7 +33,7 @@ type SourceOptions = {
 export function openS3Source(
   client: S3Client & { readonly endpoint: string },
   { bucket, key }: S3Location,
-  { versioning, hasMd5Etags, withoutTags }: SourceOptions,
+  { versioning, hasMd5Etags, withoutTags, countsTags }: SourceOptions,
 ): ImportSource {
   const prefix = prefixBelow(key);
   const pathOf = (name: string) => ({ bucket, key: prefix + name });
@@ -48,6 +50,20 @@ export function openS3Source(
     } catch (error) {
       return unlessUnsupported(error);
     }
+  };
+  const explain = (version: SourceVersion) => (error: unknown) => {
+    if (isArchived(error)) throw archived(hasVersions ? `its version ${version.versionId}` : 'it', error);
+    return rethrow(error);
+  };
+  /** Reads the metadata of a version, and with the same request the content of a small one. */
+  const fetch = async (name: string, version: SourceVersion) => {
+    const { bytes, etag } = version;
+    if (bytes > 0 && bytes <= maxSmallBytes && !etag.includes('-'))
+      return await client
+        .getSmall(pathOf(name), { ...optionOf(version), bytes, ifMatch: etag })
+        .catch(explain(version));
+    const info = await client.head(pathOf(name), { ...optionOf(version), withChecksum: true }).catch(rethrow);
+    return { info, content: undefined };
   };
   return {
     hasVersions,
@@ -67,12 +83,13 @@ export function openS3Source(
         },
       ),
     describe: async (name, version) => {
-      const [{ etag, headers, checksum, encryption }, tags = {}] = await Promise.all([
-        client.head(pathOf(name), { ...optionOf(version), withChecksum: true }).catch(rethrow),
-        tagsOf(name, version),
-      ]);
-      if (etag !== version.etag && !hasVersions) throw sourceChanged();
-      return { headers, tags, checksum, encryption };
+      const reading = fetch(name, version);
+      const hasTags = countsTags ? (await reading).info.tagCount > 0 : true;
+      const [{ info, content }, tags = {}] = await Promise.all([reading, hasTags ? tagsOf(name, version) : undefined]);
+      const { headers, checksum, encryption } = info;
+      const isOther = strongEtag(info.etag) !== version.etag;
+      if (content ? isOther || content.byteLength !== version.bytes : isOther && !hasVersions) throw sourceChanged();
+      return { headers, tags, checksum, encryption, content };
     },
     tagsOf,
     partsOf: (name, version) => partsOf(client, pathOf(name), version, optionOf(version)).catch(rethrow),
@@ -80,17 +97,18 @@ export function openS3Source(
       if (range.from === range.to) return;
       const refusal = new AbortController();
       const options = { ...optionOf(version), ifMatch: version.etag, range, signal: refusal.signal };
-      const { info, from, chunks } = await client.get(pathOf(name), options).catch((error: unknown) => {
-        if (isArchived(error)) throw archived(hasVersions ? `its version ${version.versionId}` : 'it', error);
-        return rethrow(error);
-      });
-      // Some services and proxies ignore If-Match, or mark the ETag as weak.
-      if (info.etag.replaceAll(/^W\/|"/g, '') === version.etag && from === range.from) return yield* chunks;
+      const { info, from, chunks } = await client.get(pathOf(name), options).catch(explain(version));
+      if (strongEtag(info.etag) === version.etag && from === range.from) return yield* chunks;
       refusal.abort();
       if (from === range.from) throw sourceChanged();
       throw new CopysetError('unsupported', 'the source returned another range than the requested one');
     },
   };
+}
+
+/** Some services and proxies ignore If-Match, so the ETag of each response is compared. Others mark it as weak. */
+function strongEtag(etag: string): string {
+  return etag.replaceAll(/^W\/|"/g, '');
 }
 
 export function lockReader(client: S3Client, { bucket, key }: S3Location) {

@@ -94,6 +94,6 @@ async function* sorted<Item extends { readonly name: string }>(
   }
 }
 
-function compareNames(left: string, right: string): number {
+export function compareNames(left: string, right: string): number {
   return compareBytes(utf8(left), utf8(right));
 }

@@ -78,13 +78,13 @@ export const storageOptions = {
     ),
     exclude: option(patterns, [], 'leave out names that match, such as "*.tmp"; the last matching filter decides'),
     include: option(patterns, [], 'copy names that match, although an earlier --exclude leaves them out'),
-    parallel: option(integer(1, 64), 8, 'number of parts to transfer in parallel'),
+    parallel: option(integer(1, 64), 8, 'number of files or parts to transfer in parallel; small files share a place'),
     partBytes: option(
       bytes(5 * MiB, 5 * 2 ** 30),
       16 * MiB,
       'larger files are uploaded in parts of this size, and interrupted uploads can be resumed',
     ),
-    stateDir: optional(path, 'state of interrupted uploads; by default in $XDG_STATE_HOME or ~/.local/state'),
+    stateDir: optional(path, 'state of uploads and compared files; by default in $XDG_STATE_HOME or ~/.local/state'),
     waitTimeoutMs: {
       ...optional(duration(1, 365 * dayMs), 'fail after this time; by default there is no limit'),
       flag: 'timeout',

@@ -3,7 +3,7 @@
  * request, it is copied in ranges. The copy fails if the source is replaced meanwhile.
  */
 import { isCopysetError } from '../../../base/errors.ts';
-import type { S3Encryption, S3ObjectInfo, S3Path } from '../../../clients/s3/client.ts';
+import { maxSmallBytes, type S3Encryption, type S3ObjectInfo, type S3Path } from '../../../clients/s3/client.ts';
 import { partsOf, type StoredObject } from '../../../clients/transfer/checksums.ts';
 import { maxPutBytes, type Outcome, type TransferContext } from '../../../clients/transfer/transfer.ts';
 import { cutParts, type SendPart, uploadParts } from '../../../clients/transfer/uploaded-parts.ts';
@@ -17,7 +17,8 @@ export async function copyWithinEndpoint(source: StoredObject, to: S3Path, conte
   const { client, pieces, onBytes } = context;
   const { bytes, etag } = source.info;
   try {
-    const copied = await pieces.use(1, () => client.copy({ ...source.path, etag }, to, encryptionOf(source.info)));
+    const copy = () => client.copy({ ...source.path, etag, bytes }, to, encryptionOf(source.info));
+    const copied = await (bytes <= maxSmallBytes ? copy() : pieces.use(1, copy));
     onBytes(bytes);
     return { bytes, resumedBytes: 0, etag: copied };
   } catch (error) {

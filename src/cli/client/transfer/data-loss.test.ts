@@ -217,14 +217,17 @@ describe.each(keyKinds)('with %s', (key) => {
     expect([await box.files(), await box.objects()]).toEqual([{ a: 'new' }, { b: 'old' }]);
   });
 
-  test('a file that is changed during its upload does not replace the object', async () => {
+  test.each([
+    ['a large file that is changed during its upload does not replace the object', 300_000, 'intact'],
+    ['a small one is reported too, and its object is the file as it was read', 100, 'x'.repeat(100)],
+  ])('%s', async (_, bytes, stored) => {
     await box.putObjects({ b: 'intact' });
-    await box.writeFiles({ a: 'x'.repeat(100) });
+    await box.writeFiles({ a: 'x'.repeat(bytes) });
     box.proxy.next(1, 'throttle', ({ method }) => method === 'PUT'); // the second attempt reads the changed file
     box.proxy.before = ({ method }) => (method === 'PUT' ? writeFile(box.path('a'), 'y', { flag: 'r+' }) : undefined);
     const { code, err } = await box.run('cp', box.path('a'), box.url('b'));
     expect([code, err]).toEqual([3, expect.stringContaining('changed during the upload')]);
-    expect((await box.objects()).b).toHaveLength('intact'.length);
+    expect((await box.objects()).b).toBe(stored);
   });
 
   test('links in the target do not make two objects share one file', async () => {

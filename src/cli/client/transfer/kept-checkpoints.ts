@@ -1,5 +1,5 @@
 /** Keeps copies from changing the files of a checkpoint that is marked to be kept in their target. */
-import { readdir, stat } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -11,6 +11,7 @@ import { isMark, markKey, marksFolder } from '../../../contracts/checkpoints/com
 import { foldersAround } from '../../../contracts/checkpoints/last-files/names.ts';
 import { printS3Location } from '../../common/s3-location.ts';
 import { keptCheckpointOf } from './commits.ts';
+import type { Directories } from './directories.ts';
 
 type Compared = Transfer & { readonly isSame: () => Promise<boolean> };
 
@@ -19,12 +20,14 @@ const maxRememberedFolders = 10_000;
 /** All targets must be in one bucket, or all local. Only a folder in which an object changes costs a request. */
 export class KeptCheckpoints {
   readonly #client: S3Client;
+  readonly #directories: Directories;
   readonly #marks = new BoundedMap<string, Promise<string[]>>(maxRememberedFolders);
   /** A mark that this copy brings along is meant for the files that follow it, and not for those that they replace. */
   readonly #brought = new Set<string>();
 
-  constructor(client: S3Client) {
+  constructor(client: S3Client, directories: Directories) {
     this.#client = client;
+    this.#directories = directories;
   }
 
   /**
@@ -36,7 +39,11 @@ export class KeptCheckpoints {
     const key = isLocal ? resolve(target).slice(1) : target.key;
     const isUnchanged = async () => {
       if (await transfer.isUnchanged?.()) return true;
-      if (!(await (isLocal ? stat(target).catch(() => false) : transfer.replaces?.().catch(unlessSealed)))) {
+      if (
+        !(await (isLocal
+          ? (await this.#directories.around(target)).calls.stat(target)
+          : transfer.replaces?.().catch(unlessSealed)))
+      ) {
         if (isMark(key)) this.#brought.add(key);
         return false;
       }

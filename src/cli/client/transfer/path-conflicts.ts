@@ -4,13 +4,15 @@
  */
 import { lstat, readdir, rmdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import type { Directories } from './directories.ts';
 
 /**
  * Returns the files that must be deleted before a file can be written to `path`, or undefined if nothing is in the way.
  */
-export async function filesInTheWay(path: string): Promise<readonly string[] | undefined> {
+export async function filesInTheWay(path: string, directories: Directories): Promise<readonly string[] | undefined> {
+  const { calls } = await directories.around(path);
   for (let at = path; at !== dirname(at); at = dirname(at)) {
-    const found = await lstat(at).catch(() => undefined);
+    const found = await calls.lstat(at);
     if (found === undefined) continue;
     if (at !== path) return found.isFile() ? [at] : undefined;
     if (!found.isDirectory()) return undefined;

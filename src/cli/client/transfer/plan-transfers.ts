@@ -1,13 +1,12 @@
 /** Determines which objects are copied where, and which need no copy. */
 
-import { lstat, stat, utimes } from 'node:fs/promises';
+import { stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { once } from '../../../base/collections/memoize.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { S3ListedObject, S3ObjectInfo, S3Path, S3VersionOptions } from '../../../clients/s3/client.ts';
-import { hasSameContent, isSameChecksum } from '../../../clients/transfer/checksums.ts';
+import type { S3ListedObject, S3VersionOptions } from '../../../clients/s3/client.ts';
 import type { Connection, Protection, Transfer, TransferContext } from '../../../clients/transfer/transfer.ts';
-import { unlessMissingOrDenied } from '../../../clients/transfer/uploaded-parts.ts';
+import { isLastFile } from '../../../contracts/checkpoints/last-files/names.ts';
 import {
   type LocalLocation,
   type Location,
@@ -19,14 +18,19 @@ import {
 import { headObject } from '../head-object.ts';
 import { type Move, refuseMountedObject, refuseUnsafeMove } from './bucket-mounts.ts';
 import type { AddedFiles } from './commits.ts';
+import { infoOf, isCopied, isDownloaded, isUploaded } from './comparisons.ts';
 import { copyWithinEndpoint } from './copy-remote.ts';
+import type { Directories } from './directories.ts';
 import { downloadObject } from './download.ts';
+import { stampOf } from './file-stamps.ts';
 import { KeptCheckpoints } from './kept-checkpoints.ts';
+import type { KnownFiles } from './known-files.ts';
 import { localFiles } from './local-files.ts';
 import type { MovedSources } from './moved-sources.ts';
 import type { NameFilter } from './name-filter.ts';
 import { openSource } from './source-file.ts';
 import { pathBelow, type TargetDirectory } from './target-directory.ts';
+import { TargetListing } from './target-listing.ts';
 import { uploadFile } from './upload.ts';
 
 export type TransferPlan = {
@@ -41,10 +45,15 @@ export type TransferPlan = {
   readonly filter: NameFilter;
   /** Chooses the local path for each object of a recursive download. */
   readonly directory: TargetDirectory;
+  readonly directories: Directories;
+  /** The files that an earlier command has found equal to their objects. */
+  readonly known?: KnownFiles | undefined;
   /** Is told of the files that a recursive upload finds missing in the bucket. */
   readonly added?: AddedFiles;
   /** For a move: deletes each source when its copy is complete. It needs `mustWrite`. */
   readonly moved?: MovedSources | undefined;
+  /** Set if the transfers are only counted, so that the target need not be listed. */
+  readonly isCounting?: boolean;
   /** Called for entries that have no content to copy, such as sockets and unfinished downloads. */
   readonly onSkipped: (skipped: { readonly path: string; readonly name: string; readonly reason: string }) => void;
 };
@@ -65,35 +74,59 @@ async function* uploads(
   { from, to }: UploadEnds,
   context: TransferContext,
 ): AsyncGenerator<Transfer> {
-  const { recursive, mustWrite, filter } = plan;
-  const kept = new KeptCheckpoints(context.client);
-  const upload = (path: string, key: string, bytes: number): Transfer => {
+  const { recursive, mustWrite, filter, directories, known, added } = plan;
+  const kept = new KeptCheckpoints(context.client, directories);
+  const comparing = { client: context.client, directories, known, added };
+  const upload = (file: Parameters<typeof isUploaded>[0], key: string): Transfer => {
+    const { path, name, bytes } = file;
     const target = { bucket: to.bucket, key };
     const existing = once(() => infoOf(target, context));
     const run = async (protection?: Protection) => {
       await checkMove(plan, { file: path, object: target, isUpload: true }, context);
-      await using source = await openSource(path);
+      await using source = await openSource(path, directories);
       const outcome = await uploadFile(source, target, { ...context, mustWrite, protection });
+      known?.note(name, source.stamp, outcome.etag);
       await plan.moved?.deleteFile(path, source.version);
       return outcome;
     };
-    const isSame = async () => isUploaded(path, { path: target, info: await existing() }, context, plan.added);
+    const isSame = async () => isUploaded(file, { path: target, info: await existing() }, comparing);
     const isUnchanged = recursive && !mustWrite ? isSame : undefined;
     const replaces = async () => (await existing()) !== undefined;
     return kept.guard({ from: path, to: printS3Location(target), bytes, isUnchanged, isSame, replaces, run }, target);
   };
   if (!recursive) {
-    await using source = await openSource(from.path);
-    yield upload(from.path, keyFor(to.key, basename(from.path)), source.bytes);
+    await using source = await openSource(from.path, directories);
+    const name = basename(from.path);
+    yield upload({ path: from.path, name, bytes: source.bytes, modifiedAtMs: Infinity }, keyFor(to.key, name));
     return;
   }
-  for await (const entry of localFiles(from.path, { filter, deletes: plan.moved !== undefined })) {
+  const prefix = prefixBelow(to.key);
+  const listing = new TargetListing(context.client, to.bucket, prefix);
+  for await (const entry of localFiles(from.path, { filter, deletes: plan.moved !== undefined }, directories)) {
     const { path, name } = entry;
-    const transfer = { ...upload(path, prefixBelow(to.key) + name, entry.kind === 'file' ? entry.bytes : 0), name };
+    const key = prefix + name;
     if (entry.kind === 'skipped') plan.onSkipped(entry);
-    else if (entry.kind === 'file') yield transfer;
-    else yield { ...transfer, check: () => Promise.reject(entry.error) };
+    else if (entry.kind === 'unreadable')
+      yield { ...upload({ ...entry, bytes: 0, modifiedAtMs: 0 }, key), name, check: () => Promise.reject(entry.error) };
+    else {
+      const { stats } = entry;
+      const bytes = Number(stats.size);
+      const listed = mayTrustListing(plan, name) && known?.has(name) ? await listing.find(key) : undefined;
+      if (listed?.bytes === bytes && known?.isEqual(name, stampOf(stats), listed.etag))
+        yield unchanged({ from: path, to: printS3Location({ ...to, key }), name, bytes });
+      else yield { ...upload({ path, name, bytes, modifiedAtMs: Number(stats.mtimeMs) }, key), name };
+    }
   }
+}
+
+/** A last file may leave the target after it was listed, because the other files of its folder are being replaced. */
+function mayTrustListing({ mustWrite, isCounting }: TransferPlan, name: string): boolean {
+  return !mustWrite && !isCounting && !isLastFile(name);
+}
+
+function unchanged(transfer: Pick<Transfer, 'from' | 'to' | 'bytes'> & { readonly name: string }): Transfer {
+  const run = () => Promise.reject(new CopysetError('bug', 'an unchanged object is not copied'));
+  return { ...transfer, isUnchanged: async () => true, run };
 }
 
 type DownloadEnds = { readonly from: S3Location; readonly to: LocalLocation };
@@ -103,22 +136,21 @@ async function* downloads(
   { from, to }: DownloadEnds,
   context: TransferContext,
 ): AsyncGenerator<Transfer> {
-  const { recursive, mustWrite, filter, directory, version } = plan;
+  const { recursive, mustWrite, filter, directory, directories, known, version } = plan;
   const client = readingVersion(context.client, version);
-  const kept = new KeptCheckpoints(context.client);
-  const download = (object: S3ListedObject, path: string): Transfer => {
+  const kept = new KeptCheckpoints(context.client, directories);
+  const reading = { ...context, client, directories, known };
+  const download = (object: S3ListedObject, path: string, name = ''): Transfer => {
     const source = { bucket: from.bucket, key: object.key };
-    const beforeRename = async (partial: string, { etag }: S3ObjectInfo) => {
-      if (etag === object.etag) await utimes(partial, object.modifiedAtMs / 1000, object.modifiedAtMs / 1000);
-    };
     const run = async () => {
       await checkMove(plan, { file: path, object: source, isUpload: false }, context);
       await directory.makeParents(path);
-      const outcome = await downloadObject(source, path, { ...context, client, beforeRename });
+      const onStamp = known && ((stamp: string, etag: string) => known.note(name, stamp, etag));
+      const outcome = await downloadObject({ ...object, ...source }, path, { ...reading, onStamp });
       await plan.moved?.deleteObject(source, outcome.etag);
       return outcome;
     };
-    const isSame = () => isDownloaded(path, { ...object, ...source }, { ...context, client });
+    const isSame = () => isDownloaded({ path, name }, { ...object, ...source }, reading);
     const isUnchanged = recursive && !mustWrite ? isSame : undefined;
     return kept.guard({ from: printS3Location(source), to: path, bytes: object.bytes, isUnchanged, isSame, run }, path);
   };
@@ -132,7 +164,7 @@ async function* downloads(
     // Some tools create empty objects as markers for directories.
     const isMarker = object.key.endsWith('/') && object.bytes === 0;
     if (isMarker || !filter.includes(name)) continue;
-    yield { ...download(object, join(to.path, name)), name, check: () => directory.allocate(name) };
+    yield { ...download(object, join(to.path, name), name), name, check: () => directory.allocate(name) };
   }
 }
 
@@ -145,6 +177,7 @@ function readingVersion(client: Connection, version: S3VersionOptions): Connecti
     getTags: (path, options) => client.getTags(path, { ...options, ...version }),
     head: (path, options) => client.head(path, { ...options, ...version }),
     getBytes: (path, options) => client.getBytes(path, { ...options, ...version }),
+    getSmall: (path, options) => client.getSmall(path, { ...options, ...version }),
   };
 }
 
@@ -160,7 +193,7 @@ type CopyEnds = { readonly from: S3Location; readonly to: S3Location };
 async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: TransferContext): AsyncGenerator<Transfer> {
   const { recursive, mustWrite, filter, version } = plan;
   const client = readingVersion(context.client, version);
-  const kept = new KeptCheckpoints(context.client);
+  const kept = new KeptCheckpoints(context.client, plan.directories);
   const copy = (fromKey: string, toKey: string, bytes: number): Transfer => {
     const source = { bucket: from.bucket, key: fromKey };
     const target = { bucket: to.bucket, key: toKey };
@@ -185,12 +218,16 @@ async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: Tran
     return;
   }
   refuseOverlap(from, to);
-  for await (const { key, bytes, name } of objectsBelow(from, context)) {
+  const listing = new TargetListing(context.client, to.bucket, prefixBelow(to.key));
+  for await (const { key, bytes, etag, name } of objectsBelow(from, context)) {
     const toKey = prefixBelow(to.key) + name;
     // The directory marker of the source itself has no counterpart if the target is a whole bucket.
     if (toKey === '')
       plan.onSkipped({ path: printS3Location({ ...from, key }), name, reason: 'its key would be empty' });
-    else if (filter.includes(name)) yield { ...copy(key, toKey, bytes), name };
+    if (toKey === '' || !filter.includes(name)) continue;
+    const listed = mayTrustListing(plan, name) ? await listing.find(toKey) : undefined;
+    const transfer = { ...copy(key, toKey, bytes), name };
+    yield etag !== '' && listed?.etag === etag && listed.bytes === bytes ? unchanged(transfer) : transfer;
   }
 }
 
@@ -235,48 +272,4 @@ export async function isDirectory(path: string): Promise<boolean> {
   if (path.endsWith('/')) return true;
   const found = await stat(path).catch(() => undefined); // The path may not exist yet.
   return found?.isDirectory() === true;
-}
-
-/**
- * Whether the object already has the file's content. An object without a usable checksum counts as different, so it is
- * uploaded again and gets a checksum.
- */
-async function isUploaded(
-  file: string,
-  { path, info }: { readonly path: S3Path; readonly info: S3ObjectInfo | undefined },
-  context: TransferContext,
-  added?: AddedFiles,
-): Promise<boolean> {
-  // If `stat` fails, the upload reports what is wrong with the file.
-  const found = await stat(file).catch(() => undefined);
-  if (info === undefined && found !== undefined) added?.add(path.key, found.mtimeMs);
-  if (info === undefined || info.bytes !== found?.size) return false;
-  return (await hasSameContent(context.client, file, { path, info })) ?? false;
-}
-
-/**
- * Whether the file already has the object's content. If the object has no usable checksum, the modification times are
- * compared, because a download gives the file the object's time. A symbolic link always counts as different, because
- * this same command may replace or delete the link's target.
- */
-async function isDownloaded(file: string, object: S3Path & S3ListedObject, context: TransferContext): Promise<boolean> {
-  // If `lstat` fails, the download reports what is wrong with the path.
-  const found = await lstat(file).catch(() => undefined);
-  if (!found?.isFile() || found.size !== object.bytes) return false;
-  const info = await infoOf(object, context);
-  if (info?.etag !== object.etag) return false;
-  const isSame = await hasSameContent(context.client, file, { path: object, info });
-  return isSame ?? Math.round(found.mtimeMs) === object.modifiedAtMs;
-}
-
-async function isCopied(from: S3Path, target: S3ObjectInfo | undefined, context: TransferContext): Promise<boolean> {
-  const source = target && (await infoOf(from, context));
-  if (target === undefined || source?.bytes !== target.bytes) return false;
-  const isStrong = source.checksum?.kind.startsWith('crc') === false;
-  return source.etag === target.etag || (isStrong && isSameChecksum(source.checksum, target.checksum));
-}
-
-/** Returns the metadata for a comparison, or undefined if the object is missing or the access key may not read it. */
-export function infoOf(object: S3Path, { client }: TransferContext): Promise<S3ObjectInfo | undefined> {
-  return client.head(object, { withChecksum: true }).catch(unlessMissingOrDenied);
 }

@@ -10,7 +10,7 @@ import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { S3Client, S3Path } from '../../../clients/s3/client.ts';
 import { isDenied, unlessDenied } from '../../../clients/transfer/denied.ts';
 import { firstObject } from '../../../clients/transfer/first-object.ts';
-import type { Protection, Transfer } from '../../../clients/transfer/transfer.ts';
+import { type Protection, shareOf, type Transfer } from '../../../clients/transfer/transfer.ts';
 import { unlessMissingOrDenied } from '../../../clients/transfer/uploaded-parts.ts';
 import {
   type CopyResult,
@@ -20,14 +20,15 @@ import {
 import { lastFilesAround } from '../../../contracts/checkpoints/last-files/names.ts';
 import { type Location, prefixBelow, printS3Location } from '../../common/s3-location.ts';
 import { fileAtStake, objectAtStake } from './delete-extra.ts';
+import { syncDirectory } from './directories.ts';
 import type { NameFilter } from './name-filter.ts';
-import { syncDirectory } from './target-directory.ts';
 
 type OrderedTransfers = {
   readonly to: Location;
   /** Only a target in a bucket needs a client. */
   readonly client?: S3Client | undefined;
   readonly parallel: number;
+  readonly usesBatches?: boolean;
   /** A last file that it excludes stays as it is. */
   readonly filter: NameFilter;
   /** Whether the source has the file with this name. Rejects if it has, but cannot begin to send it. */
@@ -68,6 +69,7 @@ export function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<Transfe
 
   return copyInOrder(transfers, {
     atOnce: how.parallel,
+    shareOf: how.usesBatches ? ({ bytes }) => shareOf(bytes, how.parallel) : undefined,
     keyOf: ({ name = '' }) => name,
     copy: (transfer, heldBack) => {
       const { name = '', replaces = async () => (await findOld(name, how)) !== undefined } = transfer;

@@ -14,7 +14,7 @@ import type { S3Client } from '../../../clients/s3/client.ts';
 import { type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { checkKey, mayConcernKey } from '../../../clients/transfer/denied.ts';
 import { firstObject } from '../../../clients/transfer/first-object.ts';
-import type { Transfer, TransferContext } from '../../../clients/transfer/transfer.ts';
+import type { Connection, Transfer, TransferContext } from '../../../clients/transfer/transfer.ts';
 import { UploadStates } from '../../../clients/transfer/upload-states.ts';
 import { unlessMissingOrDenied } from '../../../clients/transfer/uploaded-parts.ts';
 import type { CopyResult } from '../../../contracts/checkpoints/last-files/copy-order.ts';
@@ -27,6 +27,7 @@ import { currentObjects } from '../import/s3-objects.ts';
 import type { Call, OptionName, Values } from '../options/table.ts';
 import { refuseMountedOverlap } from './bucket-mounts.ts';
 import { AddedFiles } from './commits.ts';
+import { countAhead } from './count-ahead.ts';
 import {
   deleteExtra,
   fileAtStake,
@@ -35,6 +36,8 @@ import {
   type PostponedDownload,
   SourceNames,
 } from './delete-extra.ts';
+import { Directories } from './directories.ts';
+import { KnownFiles } from './known-files.ts';
 import { localFiles } from './local-files.ts';
 import { MovedSources } from './moved-sources.ts';
 import { type FilterUse, type NameFilter, nameFilter } from './name-filter.ts';
@@ -82,14 +85,16 @@ export async function runTransfers(
     progress.note(`skipped ${path}: ${reason}`);
   });
   // Under a team's lowest limit, the end of a part can spend a minute in the buffers of the network.
-  using client = await connectS3(call, context, { maxConnections: parallel + 2, stallTimeoutMs: 90_000 });
+  const use = { maxConnections: parallel + 2, stallTimeoutMs: 90_000, usesBatches: plan.recursive };
+  using client = await connectS3(call, context, use);
   await checkLocalEnd(plan, task, client);
   if (task.move && !task.force) await refuseMissingSlash(plan, client);
   const transferContext = contextOf(options, client, progress);
   const added = new AddedFiles();
   const moved = task.move ? await MovedSources.survey(plan, client) : undefined;
-  const transfers = planTransfers({ ...plan, added, moved }, transferContext);
-  const counting = count({ ...plan, moved, onSkipped: () => undefined }, transferContext, progress);
+  const known = moved ? undefined : await knownFilesOf(plan, client, options.stateDir);
+  const again = () => planTransfers({ ...plan, moved, isCounting: true, onSkipped: () => undefined }, transferContext);
+  const transfers = countAhead(planTransfers({ ...plan, added, moved, known }, transferContext), again, progress);
   const runNow = async (transfer: Transfer) => {
     const result = await runOne(transfer, progress, { isOnly: !plan.recursive, dryRun, client });
     if (moved && dryRun && result === 'done') progress.deleted(transfer.from, true);
@@ -99,7 +104,7 @@ export async function runTransfers(
   const run = (transfer: Transfer) => {
     if (task.delete && transfer.name !== undefined) names.add(transfer.name);
     const mayPostpone = task.delete && plan.to.kind === 'local';
-    return mayPostpone ? runOrPostpone(transfer, { postponed, progress, runNow }) : runNow(transfer);
+    return mayPostpone ? runOrPostpone(transfer, { ...plan, postponed, progress, runNow }) : runNow(transfer);
   };
   const { isConfirmed } = context;
   const lastFiles = {
@@ -111,11 +116,11 @@ export async function runTransfers(
     onDeleted: (path: string) => progress.deleted(path, false),
   };
   try {
-    if (plan.recursive) await runInOrder(transfers, { ...lastFiles, parallel, run });
+    if (plan.recursive) await runInOrder(transfers, { ...lastFiles, parallel, usesBatches: true, run });
     else for await (const transfer of transfers) await runNow(transfer);
   } finally {
-    await counting.stop();
     progress.clear();
+    if (!dryRun) await known?.save();
   }
   if (moved) await finishMove(moved, { parallel, client }, progress);
   if (task.delete && progress.failed === 0) {
@@ -129,6 +134,13 @@ export async function runTransfers(
   if (warning !== undefined) progress.note(warning);
   progress.end(dryRun);
   return progress.failed === 0 ? exitCodes.ok : exitCodes.notMet;
+}
+
+async function knownFilesOf({ from, to, recursive }: TransferPlan, { endpoint }: Connection, stateDir?: string) {
+  const [local, remote] = from.kind === 'local' ? [from, to] : [to, from];
+  if (!recursive || local.kind !== 'local' || remote.kind !== 'remote') return undefined;
+  const url = printS3Location({ ...remote, key: prefixBelow(remote.key) });
+  return await KnownFiles.open({ directory: local.path, endpoint, url }, stateDir);
 }
 
 async function finishMove(
@@ -164,6 +176,7 @@ async function canSend(client: S3Client, from: TransferPlan['from'], name: strin
 }
 
 type Postponing = {
+  readonly directories: Directories;
   readonly postponed: PostponedDownload[];
   readonly progress: TransferProgress;
   readonly runNow: (transfer: Transfer) => Promise<CopyResult>;
@@ -173,7 +186,8 @@ type Postponing = {
 async function runOrPostpone(transfer: Transfer, how: Postponing): Promise<CopyResult> {
   const { postponed, progress, runNow } = how;
   const isLast = isLastFile(transfer.name ?? '');
-  const conflicts = (await filesInTheWay(transfer.to)) ?? (isLast && postponed.length > 0 ? [] : undefined);
+  const conflicts =
+    (await filesInTheWay(transfer.to, how.directories)) ?? (isLast && postponed.length > 0 ? [] : undefined);
   if (conflicts === undefined) return await runNow(transfer);
   // The check reserves the name of the file, so it must run only once.
   const checked = Promise.resolve(transfer.check?.());
@@ -246,7 +260,8 @@ function planOf(
   const version = versionId === undefined ? {} : { versionId };
   // A move never skips a copy, because a matching checksum does not show that the target can still be read.
   const mustWrite = force || move;
-  return { ...ends, directory: new TargetDirectory(to), recursive, mustWrite, version, filter, onSkipped };
+  const local = { directory: new TargetDirectory(to), directories: new Directories() };
+  return { ...ends, ...local, recursive, mustWrite, version, filter, onSkipped };
 }
 
 export function filterOf(
@@ -268,26 +283,6 @@ export async function runAll(
   await mapBounded(transfers, parallel, (transfer) => runOne(transfer, progress, how)).finally(() => progress.clear());
   progress.end(how.dryRun);
   return progress.failed === 0 ? exitCodes.ok : exitCodes.notMet;
-}
-
-/** Computes the total size in the background, while the first objects are already being copied. */
-function count(plan: TransferPlan, context: TransferContext, progress: TransferProgress) {
-  let isOver = false;
-  const finish = progress.startCounting();
-  const done = (async () => {
-    for await (const transfer of planTransfers(plan, context)) {
-      if (isOver) return;
-      progress.expect(transfer);
-    }
-    finish();
-  })();
-  // An error is ignored here, because the copies fail for the same reason and report it.
-  done.catch(() => undefined);
-  const stop = async () => {
-    isOver = true;
-    await done.catch(() => undefined);
-  };
-  return { stop };
 }
 
 export function contextOf(

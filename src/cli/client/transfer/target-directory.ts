@@ -2,12 +2,15 @@
  * Maps objects to files in a local directory. Keys are untrusted input, so no key may escape the directory, and no two
  * keys may map to the same file.
  */
-import { lstat, mkdir, mkdtemp, open, rm, stat } from 'node:fs/promises';
-import { dirname, join, relative, resolve, sep } from 'node:path';
+import { lstat, mkdir, mkdtemp, rm, stat } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
+import { BoundedMap } from '../../../base/collections/bounded-map.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { reasonOf } from '../../common/report-error.ts';
+import { syncDirectory } from './directories.ts';
 
 const maxNameBytes = 255;
+const maxDirectories = 10_000;
 
 /** The path of an object below a directory; `relativeKey` is what follows the prefix. */
 export function pathBelow(directory: string, relativeKey: string): string {
@@ -33,6 +36,8 @@ export class TargetDirectory {
   readonly #root: string;
   /** The allocated names, grouped by their case-folded and Unicode-normalized spelling. */
   readonly #allocated = new Map<string, string[]>();
+  readonly #links = new BoundedMap<string, Promise<string | undefined>>(maxDirectories);
+  readonly #made = new BoundedMap<string, Promise<void>>(maxDirectories);
 
   constructor(root: string) {
     this.#root = root;
@@ -41,17 +46,15 @@ export class TargetDirectory {
   /** Reserves the file for a name, and returns its path. Throws if the name cannot have a file of its own. */
   async allocate(name: string): Promise<string> {
     const path = pathBelow(this.#root, name);
-    const earlier = this.#allocated.get(folded(name)) ?? [];
-    this.#allocated.set(folded(name), [...earlier, name]);
-    const twin = await this.#findTwin(name, earlier);
+    const spellings = this.#allocated.getOrInsertComputed(folded(name), () => []);
+    const twin = spellings.push(name) === 1 ? undefined : await this.#findTwin(name, spellings.slice(0, -1));
     if (twin !== undefined) {
       const message = `this file system takes "${name}" and "${twin}" for the same file; copy it to another directory`;
       throw new CopysetError('request.invalid', message);
     }
-    for (const parent of this.#parentsOf(path)) {
-      if ((await lstat(parent).catch(() => undefined))?.isSymbolicLink())
-        throw new CopysetError('request.invalid', `cannot write ${path} because of a symbolic link at ${parent}`);
-    }
+    const link = await this.#linkAt(dirname(name));
+    if (link !== undefined)
+      throw new CopysetError('request.invalid', `cannot write ${path} because of a symbolic link at ${link}`);
     return path;
   }
 
@@ -65,23 +68,41 @@ export class TargetDirectory {
    * Creates the directories above a path. The new directories are synced to disk, because `mv` deletes the object
    * afterwards.
    */
-  async makeParents(path: string): Promise<void> {
-    const parent = resolve(dirname(path));
+  makeParents(path: string): Promise<void> {
+    return this.#make(resolve(dirname(path)));
+  }
+
+  /** A directory waits for its parent, so that it never counts as durable while another call still syncs that one. */
+  #make(directory: string): Promise<void> {
+    return this.#made.getOrInsertComputed(directory, () => this.#makeMissing(directory));
+  }
+
+  async #makeMissing(directory: string): Promise<void> {
+    const parent = dirname(directory);
     try {
-      const first = await mkdir(parent, { recursive: true });
-      for (let made = parent; first !== undefined && made.startsWith(first); made = dirname(made))
-        await syncDirectory(dirname(made));
+      if (parent !== directory) await this.#make(parent);
+      if ((await stat(directory).catch(() => undefined))?.isDirectory()) return;
+      await mkdir(directory, { recursive: true });
+      await syncDirectory(parent);
     } catch (cause) {
+      // What is in the way may be deleted later.
+      this.#made.delete(directory);
+      if (cause instanceof CopysetError) throw cause;
       const { code } = cause as NodeJS.ErrnoException;
       const isInTheWay = code === 'EEXIST' || code === 'ENOTDIR';
       const reason = isInTheWay ? 'a file is in the way; remove it and try again' : reasonOf(cause);
-      throw new CopysetError('request.invalid', `cannot create ${parent}: ${reason}`, { cause });
+      throw new CopysetError('request.invalid', `cannot create ${directory}: ${reason}`, { cause });
     }
   }
 
-  #parentsOf(path: string): string[] {
-    const names = relative(this.#root, path).split(sep).slice(0, -1);
-    return names.map((_, at) => join(this.#root, ...names.slice(0, at + 1)));
+  /** Returns the outermost symbolic link on the way to a folder, whose name is relative to the root. */
+  #linkAt(folder: string): Promise<string | undefined> | undefined {
+    if (folder === '.') return undefined;
+    return this.#links.getOrInsertComputed(folder, async () => {
+      const path = join(this.#root, folder);
+      const isLink = (await lstat(path).catch(() => undefined))?.isSymbolicLink();
+      return (await this.#linkAt(dirname(folder))) ?? (isLink ? path : undefined);
+    });
   }
 
   /**
@@ -109,10 +130,4 @@ function folded(name: string): string {
 
 async function exists(path: string): Promise<boolean> {
   return (await stat(path).catch(() => undefined)) !== undefined;
-}
-
-/** Makes the names in a directory durable. */
-export async function syncDirectory(path: string): Promise<void> {
-  await using directory = await open(path);
-  await directory.sync();
 }

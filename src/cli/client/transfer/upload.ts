@@ -3,7 +3,8 @@
  * for later comparisons. An interrupted upload resumes where it stopped.
  */
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { S3ObjectHeaders, S3Path, S3UploadPath } from '../../../clients/s3/client.ts';
+import { sha256 } from '../../../base/hash/hash.ts';
+import { maxSmallBytes, type S3ObjectHeaders, type S3Path, type S3UploadPath } from '../../../clients/s3/client.ts';
 import { checksumOf, hasSameContent, isSameChecksum } from '../../../clients/transfer/checksums.ts';
 import { unlessDenied } from '../../../clients/transfer/denied.ts';
 import { maxParts, type Outcome, type Protection, type TransferContext } from '../../../clients/transfer/transfer.ts';
@@ -31,14 +32,25 @@ type UploadContext = TransferContext & {
 };
 
 export function uploadFile(source: SourceFile, target: S3Path, context: UploadContext): Promise<Outcome> {
+  if (source.bytes <= maxSmallBytes) return putSmall(source, target, context);
   return (source.bytes > context.partBytes ? putParts : putWhole)(source, target, context);
+}
+
+/** It closes the file early, because hundreds of small files wait for their batch at once. */
+async function putSmall(source: SourceFile, target: S3Path, context: UploadContext): Promise<Outcome> {
+  const { client, onBytes, headers = {} } = context;
+  const content = await source.take();
+  const checksum = { kind, digest: sha256(content) } as const;
+  const etag = await whileUnchanged(source, client.put(target, content, { ...context.protection, checksum, headers }));
+  onBytes(source.bytes);
+  return { bytes: source.bytes, resumedBytes: 0, etag };
 }
 
 async function putWhole(source: SourceFile, target: S3Path, context: UploadContext): Promise<Outcome> {
   const { client, pieces, onBytes, headers = {} } = context;
   using _ = await pieces.acquire();
   const body = source.body(0, source.bytes);
-  const checksum = await checksumOf(kind, body.open());
+  const checksum = await checksumOf(kind, source.scan());
   await source.expectUnchanged();
   const etag = await whileUnchanged(source, client.put(target, body, { ...context.protection, checksum, headers }));
   onBytes(source.bytes);
@@ -50,7 +62,7 @@ async function putParts(source: SourceFile, target: S3Path, context: UploadConte
   const { upload, partBytes, uploaded } = await beginOrResume(source, target, context);
   const send: SendPart = async (number, { from, to }) => {
     const body = source.body(from, to);
-    const checksum = await checksumOf(kind, body.open());
+    const checksum = await checksumOf(kind, source.scan(from, to));
     const known = uploaded.get(number);
     if (known !== undefined && isSameChecksum(known.checksum ?? checksum, checksum))
       return { etag: known.etag, checksum, isResumed: true };
@@ -114,7 +126,8 @@ async function completedBefore(
   if (mustWrite)
     throw new CopysetError('conflict', 'the store did not confirm the upload; run the command again', { cause: error });
   const info = await client.head(target, { withChecksum: true }).catch(unlessDenied);
-  if (info?.bytes !== source.bytes || !(await hasSameContent(client, source.path, { path: target, info }))) throw error;
+  const scan = () => source.scan();
+  if (info?.bytes !== source.bytes || !(await hasSameContent(client, scan, { path: target, info }))) throw error;
   return info.etag;
 }
 

@@ -3,7 +3,7 @@ import { startHash } from '../../../base/hash/hash.ts';
 import { type ChecksumKind, checksumBytes, checksumKinds } from '../../../contracts/s3/checksum.ts';
 import type { HeaderPair } from '../../../contracts/s3/sigv4/sign.ts';
 import type { S3Checksum, S3UploadChecksum } from '../client.ts';
-import type { S3Response } from '../wire/response.ts';
+import type { ResponseHeaders } from '../wire/response.ts';
 import { findText, type XmlNode } from '../wire/xml.ts';
 
 /** Amazon demands this header or a checksum for batch deletes, and for all tags, locks and settings. */
@@ -35,7 +35,7 @@ export function checksumElement(checksum: S3Checksum | undefined): string {
   return `<${name}>${base64Of(checksum)}</${name}>`;
 }
 
-export function checksumInHeaders(response: S3Response): { readonly checksum?: S3Checksum } {
+export function checksumInHeaders(response: ResponseHeaders): { readonly checksum?: S3Checksum } {
   return findChecksum((kind) => response.header(`x-amz-checksum-${kind}`));
 }
 

@@ -26,11 +26,11 @@ export async function sendContent<T>(
   options: CallOptions & Pick<S3PutOptions, 'checksum' | 'md5'> = {},
 ): Promise<T> {
   const { bucket, body, headers = [] } = request;
+  const sha256 = options.checksum?.kind === 'sha256' ? options.checksum.digest : undefined;
   const sendWith = (...pairs: HeaderPair[]) =>
-    sender.send({ ...request, headers: [...headers, ...pairs] }, read, options);
-  if (options.checksum !== undefined) return await sendWith(...checksumPairs(options.checksum));
-  if (options.md5 !== undefined)
-    return await sendWith(['content-md5', Buffer.from(options.md5, 'hex').toString('base64')]);
+    sender.send({ ...request, headers: [...headers, ...pairs], sha256 }, read, options);
+  const given = givenDigestPairs(options);
+  if (given !== undefined) return await sendWith(...given);
   if (!isStream(body)) return await sendWith(md5Pair(body));
   // The MD5 of a stream costs a second read of its source, which may be in another cloud. A trailer would not, but
   // several services refuse trailers. So only a bucket that demands a checksum gets one.
@@ -44,6 +44,12 @@ export async function sendContent<T>(
   const result = await sendWith(await md5OfStream(body, options));
   demanding.set(sender, (demanding.get(sender) ?? new Set()).add(bucket));
   return result;
+}
+
+/** Returns the header with the caller's digest, or undefined if it has none. */
+export function givenDigestPairs({ checksum, md5 }: Pick<S3PutOptions, 'checksum' | 'md5'>): HeaderPair[] | undefined {
+  if (checksum !== undefined) return checksumPairs(checksum);
+  return md5 === undefined ? undefined : [['content-md5', Buffer.from(md5, 'hex').toString('base64')]];
 }
 
 async function md5OfStream(body: S3StreamBody, { signal }: CallOptions): Promise<HeaderPair> {

@@ -6,7 +6,7 @@ import { decodeWords, encodeWords } from '../../../contracts/s3/encoded-words.ts
 import { uriEncode } from '../../../contracts/s3/sigv4/canonical.ts';
 import type { HeaderPair } from '../../../contracts/s3/sigv4/sign.ts';
 import type { S3Condition, S3NewObject, S3ObjectHeaders, S3ObjectInfo } from '../client.ts';
-import type { S3Response } from '../wire/response.ts';
+import type { ResponseHeaders } from '../wire/response.ts';
 
 const metadataPrefix = 'x-amz-meta-';
 /**
@@ -68,7 +68,7 @@ function headerValue(name: string, text: string): string {
 }
 
 /** Describes the whole object, even if the response has only a range of it. */
-export function objectInfo(response: S3Response): S3ObjectInfo {
+export function objectInfo(response: ResponseHeaders): S3ObjectInfo {
   const encryption = response.header(encryptionHeader);
   const kmsKeyId = response.header(kmsKeyHeader);
   const durableIn = response.header('x-copyset-durable-in')?.split(',');
@@ -86,7 +86,7 @@ export function objectInfo(response: S3Response): S3ObjectInfo {
   };
 }
 
-function headersOf(response: S3Response): S3ObjectHeaders {
+function headersOf(response: ResponseHeaders): S3ObjectHeaders {
   const found = Object.entries(headerNames).map(([field, name]) => [field, headerText(response.header(name))]);
   const metadata = Object.keys(response.headers)
     .filter((name) => name.startsWith(metadataPrefix))

@@ -28,8 +28,9 @@ import type {
   S3VersionOptions,
   S3WriteOptions,
 } from '../client.ts';
+import { maxSmallBytes } from '../client.ts';
 import type { RequestSender, S3Request } from '../wire/request-sender.ts';
-import { responseError, type S3Response } from '../wire/response.ts';
+import { type ResponseHeaders, responseError, type S3Response } from '../wire/response.ts';
 import { childrenOf, escapeXml, findText, fitsXml, requestDocument, textOf, type XmlNode } from '../wire/xml.ts';
 import { type TextReader, textReader } from './buckets.ts';
 import { checksumInHeaders, md5Pair } from './checksums.ts';
@@ -41,6 +42,7 @@ export function objectOperations(sender: RequestSender) {
     put: (path, body, options = {}) => put(sender, path, body, options),
     get: async (path, options = {}) => toGetResult(await sender.open(getCall(path, options), options), options.range),
     getBytes: (path, options) => getBytes(sender, path, options),
+    getSmall: (path, options) => getSmall(sender, path, options),
     head: (path, options = {}) => head(sender, path, options),
     delete: (path, options = {}) => {
       const request = { ...pathOf(path), query: versionQuery(options), headers: conditionPairs(options) };
@@ -68,23 +70,39 @@ async function put(sender: RequestSender, path: S3Path, body: S3Body, options: S
   return sendContent(sender, { method: 'PUT', ...pathOf(path), headers, body }, etagReader(options), options);
 }
 
-export function etagReader({ onEncryption }: S3WriteOptions = {}) {
-  return async (response: S3Response): Promise<string> => {
-    await response.discard();
-    const encryption = response.header(encryptionHeader);
-    if (encryption !== undefined) onEncryption?.(encryption);
-    return unquoted(response.header('etag'));
-  };
+export function etagReader(options: S3WriteOptions = {}) {
+  return (response: S3Response): Promise<string> => response.discard().then(() => writtenEtag(response, options));
+}
+
+export function writtenEtag(response: ResponseHeaders, { onEncryption }: S3WriteOptions): string {
+  const encryption = response.header(encryptionHeader);
+  if (encryption !== undefined) onEncryption?.(encryption);
+  return unquoted(response.header('etag'));
+}
+
+export const checksumMode: HeaderPair = ['x-amz-checksum-mode', 'ENABLED'];
+
+export function describedObject(response: ResponseHeaders, { withChecksum }: S3HeadOptions): S3ObjectInfo {
+  return { ...objectInfo(response), ...(withChecksum && checksumInHeaders(response)) };
+}
+
+function getSmall(sender: RequestSender, path: S3Path, options: GetOptions) {
+  const { headers = [], ...request } = getCall(path, options);
+  const read = async (response: S3Response) => ({
+    info: describedObject(response, { withChecksum: true }),
+    content: await response.bytes(maxSmallBytes),
+  });
+  return sender.send({ ...request, headers: [...headers, checksumMode] }, read, options);
 }
 
 function head(sender: RequestSender, path: S3Path, options: S3HeadOptions): Promise<S3ObjectInfo> {
   const read = async (response: S3Response) => {
-    const info = { ...objectInfo(response), ...(options.withChecksum && checksumInHeaders(response)) };
+    const info = describedObject(response, options);
     await response.discard();
     if (options.part === undefined) return info;
     return { ...info, bytes: Number(response.header('content-length')) };
   };
-  const headers: HeaderPair[] = options.withChecksum ? [['x-amz-checksum-mode', 'ENABLED']] : [];
+  const headers: HeaderPair[] = options.withChecksum ? [checksumMode] : [];
   if (options.atHome) headers.push(['x-copyset-read', 'home']);
   return sender.send({ method: 'HEAD', ...pathOf(path), query: versionQuery(options), headers }, read, options);
 }
@@ -154,10 +172,13 @@ export function copySourcePairs({ bucket, key, etag, versionId }: S3CopySource):
   return etag === undefined ? [source] : [source, ['x-amz-copy-source-if-match', `"${etag}"`]];
 }
 
-async function copy(sender: RequestSender, from: S3CopySource, to: S3Path, options: S3CopyOptions): Promise<string> {
+export function copyPairs(from: S3CopySource, options: S3CopyOptions): HeaderPair[] {
   const headers = [...copySourcePairs(from), ...newObjectPairs(options)];
-  if (options.headers !== undefined) headers.push(['x-amz-metadata-directive', 'REPLACE']);
-  const request: S3Request = { method: 'PUT', ...pathOf(to), headers };
+  return options.headers === undefined ? headers : [...headers, ['x-amz-metadata-directive', 'REPLACE']];
+}
+
+async function copy(sender: RequestSender, from: S3CopySource, to: S3Path, options: S3CopyOptions): Promise<string> {
+  const request: S3Request = { method: 'PUT', ...pathOf(to), headers: copyPairs(from, options) };
   return unquoted(textOf(await sender.document(request, options), 'ETag'));
 }
 

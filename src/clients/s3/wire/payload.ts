@@ -1,6 +1,7 @@
 /**
- * How a body is sent. Data in memory is signed with its SHA-256. A stream is sent unsigned over TLS, otherwise in
- * signed chunks. Every endpoint supports these methods, whereas not every endpoint supports trailers.
+ * How a body is sent. Data in memory is signed with its SHA-256. A stream is sent unsigned over TLS, otherwise with the
+ * SHA-256 that its caller knows, or else in signed chunks. Every endpoint supports these methods, whereas not every
+ * endpoint supports trailers.
  */
 import type { Hash } from 'node:crypto';
 import { hex, totalBytes, utf8 } from '../../../base/bytes.ts';
@@ -27,11 +28,18 @@ const unsigned = 'UNSIGNED-PAYLOAD';
 /** Over TLS, a larger body that has a signed Content-MD5 is not hashed a second time. */
 const maxTwiceHashedBytes = 2 ** 20;
 
-type Content = { readonly body?: S3Body; readonly headers?: readonly HeaderPair[] };
+type Content = {
+  readonly body?: S3Body;
+  readonly headers?: readonly HeaderPair[];
+  readonly sha256?: Uint8Array | undefined;
+};
 
 /** Set `isProtected` if the body needs no signature, because the request uses TLS or is anonymous. */
-export function payloadOf({ body = [], headers = [] }: Content, isProtected: boolean): Payload {
-  if (isStream(body)) return isProtected ? plainStream(body) : signedStream(body);
+export function payloadOf({ body = [], headers = [], sha256: known }: Content, isProtected: boolean): Payload {
+  if (isStream(body)) {
+    if (isProtected) return plainStream(body);
+    return known === undefined ? signedStream(body) : { ...plainStream(body), hash: hex(known) };
+  }
   const pieces = body instanceof Uint8Array ? [body] : body;
   const bytes = totalBytes(pieces);
   const isCovered = isProtected && bytes > maxTwiceHashedBytes && headers.some(([name]) => name === 'content-md5');

@@ -26,6 +26,7 @@ import { type ExchangeOptions, exchange, type Transport } from './exchange.ts';
 import { Patience } from './patience.ts';
 import { notingErrors, payloadOf } from './payload.ts';
 import { isTransient, redirectOf, responseError, type S3Response } from './response.ts';
+import { Turns } from './turns.ts';
 import { findText, type XmlNode } from './xml.ts';
 
 export type S3Request = {
@@ -36,9 +37,15 @@ export type S3Request = {
   readonly query?: Readonly<Record<string, string | undefined>>;
   readonly headers?: readonly HeaderPair[];
   readonly body?: S3Body;
+  /** The digest of the body, if the caller has it. */
+  readonly sha256?: Uint8Array | undefined;
   readonly beforeSend?: (() => void) | undefined;
   /** An error code of S3 after which this request must not be repeated. */
   readonly endsWith?: string;
+  /** Such a request is not repeated at all. */
+  readonly isTrial?: boolean;
+  /** A status other than 2xx whose response the caller reads. */
+  readonly accepts?: number;
 };
 
 /** Where the requests for a bucket go, and the region for which they are signed. */
@@ -68,6 +75,7 @@ export class RequestSender {
   readonly #bodies: BodyReader;
   readonly #onWait: S3ClientOptions['onWait'];
   readonly #patience: Patience;
+  readonly #turns: Turns | undefined;
 
   constructor(options: S3ClientOptions) {
     const { credentials, clock, random, region = 'us-east-1', environment } = options;
@@ -89,6 +97,12 @@ export class RequestSender {
     this.#patience = new Patience(this.#limits, clock);
     this.#bodies = new BodyReader(stallTimeoutMs);
     this.#connections = new Semaphore(`requests to ${this.#endpoint.authority}`, maxConnections, maxWaiting);
+    this.#turns = options.usesBatches ? new Turns(this.authority, this.#limits) : undefined;
+  }
+
+  /** The host and port of the endpoint. */
+  get authority(): string {
+    return this.#endpoint.authority;
   }
 
   /** Sends the request and returns the result of `read`. If the response body is cut off, the request is retried. */
@@ -161,7 +175,8 @@ export class RequestSender {
     const ofSource = new Set<unknown>();
     const watched = request.body === undefined ? request : { ...request, body: notingErrors(request.body, ofSource) };
     const isOver = (error: CopysetError, attempts: number) => {
-      if (signal.aborted || (request.endsWith !== undefined && error.details.s3 === request.endsWith)) return true;
+      if (signal.aborted || request.isTrial) return true;
+      if (request.endsWith !== undefined && error.details.s3 === request.endsWith) return true;
       const isOfSource = ofSource.has(error);
       if (isOfSource && wasGivenUp(error)) return true;
       if (error.code === 'closed' && !isOfSource) cuts += 1;
@@ -174,7 +189,8 @@ export class RequestSender {
     const attempt = async () => read(await this.#attempt(watched, { signal, holdsBody: cuts >= 2 }));
     try {
       const retrying = { policy: this.#limits, clock: this.#clock, random: this.#random, isTransient, isOver, signal };
-      return await retry(attempt, retrying);
+      const run = () => retry(attempt, retrying);
+      return await (this.#turns === undefined || request.isTrial ? run() : this.#turns.run(run, { signal }));
     } catch (error) {
       if (hasWaited) this.#patience.noteWaitInVain(error);
       throw error;
@@ -232,7 +248,7 @@ export class RequestSender {
     const response = await exchange(this.#outgoing(request, access), this.#transport, options);
     // A 5xx may come from a proxy whose service is gone. But a response to HEAD cannot say that it means SlowDown.
     if (response.status < 500 || request.method === 'HEAD') this.#patience.noteAnswer();
-    if (response.status >= 200 && response.status < 300) return response;
+    if ((response.status >= 200 && response.status < 300) || response.status === request.accepts) return response;
     try {
       const document = request.method === 'HEAD' ? undefined : await errorDocument(response);
       throwIfAborted(options.signal);
@@ -284,13 +300,14 @@ const fenceHeader = 'x-amz-meta-copyset-lock';
 
 /** Requests with other parameters change tags or settings. The store refuses a token on those. */
 const fencedParameters: readonly string[] = ['delete', 'partNumber', 'uploadId', 'uploads', 'versionId'];
+const fencedExtensions = ['copyset-commit', 'copyset-copy', 'copyset-put'];
 
 type FencedRequest = { readonly method: string; readonly key?: string; readonly query?: object };
 
 /** Adds the fencing token of a lock to the writes that Copyset can fence. See docs/locks.md. */
 function fenceHeaders({ method, key, query = {} }: FencedRequest, fence: string | undefined): HeaderPair[] {
   if (fence === undefined || method === 'GET' || method === 'HEAD') return [];
-  if ('copyset-commit' in query) return [[fenceHeader, fence]];
+  if (fencedExtensions.some((name) => name in query)) return [[fenceHeader, fence]];
   const isOnObjects = key !== undefined || 'delete' in query;
   return isOnObjects && Object.keys(query).every((name) => fencedParameters.includes(name))
     ? [[fenceHeader, fence]]

@@ -21,6 +21,8 @@ export type ResponseDependencies = {
   readonly onRelease: () => void;
 };
 
+export type ResponseHeaders = Pick<S3Response, 'header' | 'headers'>;
+
 export class S3Response {
   readonly #deps: ResponseDependencies;
   #isReleased = false;

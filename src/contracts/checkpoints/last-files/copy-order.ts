@@ -9,6 +9,8 @@ export type CopyResult = 'done' | 'failed';
 
 type OrderedCopy<T> = CallOptions & {
   readonly atOnce: number;
+  /** How many of the `atOnce` places an item takes, from a small fraction to 1. The default is 1. */
+  readonly shareOf?: ((item: T) => number) | undefined;
   readonly keyOf: (item: T) => string;
   /**
    * Called once for each item. It reports its own failure, and a rejection ends the whole copy. If `heldBack` is set,
@@ -25,22 +27,27 @@ type Folder<T> = {
   failedKey?: string;
 };
 
+type Job = { readonly run: () => Promise<void>; readonly units: number };
+
+/** So many small items can share one place, and so many can run in all. */
+const [maxPerPlace, maxJobs] = [128, 1024];
+
 /** Copies a listing of any length. The files below each folder must be adjacent, as they are in any sorted listing. */
 export async function copyInOrder<T>(items: AsyncIterable<T> | Iterable<T>, how: OrderedCopy<T>): Promise<void> {
-  const { atOnce, keyOf } = how;
+  const { atOnce, keyOf, shareOf = () => 1 } = how;
   const folderAt = (path: string): Folder<T> => ({ path, lastFiles: [], pending: new Set() });
   /** The folders that contain the current key, from the root inward. */
   const open = [folderAt('')];
   let hasEnded = false;
 
   /** A job waits only for jobs that began before it, so any number of them may run at once. */
-  function jobFor(item: T, completed?: Folder<T>): () => Promise<void> {
+  function jobFor(item: T, completed?: Folder<T>): Job {
     const [key, folders, earlier] = [keyOf(item), [...open], [...(completed?.pending ?? [])]];
     const { promise, resolve } = Promise.withResolvers<void>();
     for (const { pending } of folders) pending.add(promise);
-    return async () => {
+    const run = async () => {
       try {
-        await Promise.all(earlier);
+        if (earlier.length > 0) await Promise.all(earlier);
         throwIfAborted(how.signal);
         if (hasEnded) return;
         const result = await how.copy(
@@ -57,6 +64,7 @@ export async function copyInOrder<T>(items: AsyncIterable<T> | Iterable<T>, how:
         resolve();
       }
     };
+    return { run, units: Math.ceil(maxPerPlace * shareOf(item)) };
   }
 
   function* leaveFolders(next: string | undefined) {
@@ -79,7 +87,8 @@ export async function copyInOrder<T>(items: AsyncIterable<T> | Iterable<T>, how:
     yield* leaveFolders(undefined);
   }
 
-  await eachBounded(jobs(), { atOnce, maxBytes: atOnce, bytesOf: () => 1 }, (job) => job(), how);
+  const bounds = { atOnce: Math.min(maxJobs, atOnce * maxPerPlace), maxBytes: atOnce * maxPerPlace };
+  await eachBounded(jobs(), { ...bounds, bytesOf: ({ units }) => units }, ({ run }) => run(), how);
 }
 
 function heldBack(failedKey: string): CopysetError {

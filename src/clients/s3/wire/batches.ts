@@ -1,0 +1,62 @@
+/** Sends the batches of docs/batches.md, and finds out whether an endpoint has them. */
+import { once } from '../../../base/collections/memoize.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
+import { packTar, readTar } from '../../../base/streams/tar.ts';
+import { MiB } from '../../../base/units.ts';
+import { type BatchEntry, type BatchIndex, type BatchResult, paxHeaderPrefix } from '../../../contracts/s3/batch.ts';
+import { BatchQueue } from './batch-queue.ts';
+import type { RequestSender, S3Request } from './request-sender.ts';
+import { isTransient, type S3Response } from './response.ts';
+
+export type BatchKind = 'get' | 'head' | 'put' | 'copy';
+type WithContent = { readonly content?: Uint8Array | undefined };
+export type Entry = BatchEntry & WithContent;
+export type Result = BatchResult & WithContent;
+
+/** Fewer entries do not pay for the question whether the endpoint has batches. */
+const minEntries = 4;
+const maxResponseBytes = 32 * MiB;
+/** The status of a batch of writes of which some have failed. */
+const partlyFailed = 422;
+
+/** Returns the queue for one kind of request to one bucket. */
+export function openBatches(sender: RequestSender, kind: BatchKind, bucket: string): BatchQueue<Entry, Result> {
+  const send = (entries: readonly Entry[], more?: Pick<S3Request, 'isTrial'>) => {
+    const query = { [`copyset-${kind}`]: '' };
+    const request = { method: 'POST', bucket, query, body: bodyOf(kind, entries), accepts: partlyFailed } as const;
+    return sender.send({ ...request, ...more }, (response) => readResults(kind, entries, response));
+  };
+  // No answer to an empty batch matters, because single requests report the same problems.
+  const isSupported = once(() => send([], { isTrial: true }).catch(throwIfBug));
+  return new BatchQueue(async (entries) => {
+    if (entries.length < minEntries || (await isSupported()) === undefined) return undefined;
+    return await send(entries).catch((error: unknown) => {
+      // A refusal may concern only one entry, or come from a node that is not upgraded yet.
+      if (isCopysetError(error) && error.details.status !== undefined && !isTransient(error)) return undefined;
+      throw error;
+    });
+  });
+}
+
+function bodyOf(kind: BatchKind, entries: readonly Entry[]): Uint8Array {
+  if (kind !== 'put') return Buffer.from(JSON.stringify({ objects: entries }));
+  const files = entries.map(({ key, headers = {}, content = new Uint8Array(0) }) => {
+    const records = Object.entries(headers).map(([name, value]) => [paxHeaderPrefix + name, value]);
+    return { name: key, bytes: content, pax: Object.fromEntries(records) };
+  });
+  return Buffer.concat(packTar(files));
+}
+
+async function readResults(kind: BatchKind, entries: readonly Entry[], response: S3Response): Promise<Result[]> {
+  const body = await response.bytes(maxResponseBytes);
+  try {
+    const members = kind === 'get' ? readTar(body) : [];
+    const index = kind === 'get' ? members[entries.length]?.bytes : body;
+    const { count, objects } = JSON.parse(new TextDecoder().decode(index)) as BatchIndex;
+    if (count !== entries.length || entries.some(({ key }, at) => objects[at]?.key !== key))
+      throw new Error('the index has other entries');
+    return objects.map((result, at) => ({ ...result, content: members[at]?.bytes }));
+  } catch (cause) {
+    throw new CopysetError('not_serving', 'the endpoint returned an incomplete answer to a batch', { cause });
+  }
+}
