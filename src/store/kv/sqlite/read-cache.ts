@@ -4,6 +4,7 @@
  * suffix from a changed key therefore identifies the range to evict.
  */
 import type { Change, Entry, RangeQuery, RangeResult } from '../kv.ts';
+import { Gaps } from './gaps.ts';
 
 type FirstEntryResult = Pick<RangeResult, 'entries' | 'more'>;
 
@@ -11,6 +12,7 @@ type FirstEntryResult = Pick<RangeResult, 'entries' | 'more'>;
 const maxTails = 4;
 
 export class ReadCache {
+  readonly gaps = new Gaps();
   readonly #entries: EntryCache<Entry>;
   readonly #firsts: EntryCache<FirstEntryResult>;
   readonly #tails = new Set<number>();
@@ -48,7 +50,10 @@ export class ReadCache {
   /** Evicts everything that the changes affect. Call this before committing them, even though the commit may fail. */
   forget(changes: readonly Change[]): void {
     for (const { puts, deletes } of changes) {
-      for (const { key } of puts) this.#drop(key);
+      for (const { key } of puts) {
+        this.#drop(key);
+        this.gaps.noteInsert(key);
+      }
       for (const key of deletes) this.#drop(key);
     }
   }
@@ -56,6 +61,7 @@ export class ReadCache {
   clear(): void {
     this.#entries.clear();
     this.#firsts.clear();
+    this.gaps.clear();
   }
 
   #drop(key: Uint8Array): void {
@@ -146,6 +152,6 @@ class EntryCache<T> {
 }
 
 /** Converts a key to a string with one character per byte. */
-function nameOf(key: Uint8Array): string {
+export function nameOf(key: Uint8Array): string {
   return Buffer.prototype.toString.call(key, 'latin1');
 }

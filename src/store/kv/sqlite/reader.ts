@@ -7,6 +7,7 @@ import { type Change, type Entry, maxPageBytes, type RangeQuery, type RangeResul
 import { firstPage } from '../pages.ts';
 import { checkComplete, checkKeyOrder, damage } from '../single-copy.ts';
 import { prepareRows, type RowStatement } from './catalog-file.ts';
+import type { Gaps } from './gaps.ts';
 import { changeOf } from './rows.ts';
 import { Searches } from './searches.ts';
 
@@ -25,9 +26,9 @@ export class SqliteReader {
   readonly #boundedPage: RowStatement;
   readonly #openPage: RowStatement;
 
-  constructor(database: DatabaseSync) {
+  constructor(database: DatabaseSync, gaps: Gaps) {
     this.#database = database;
-    this.#searches = new Searches(database);
+    this.#searches = new Searches(database, gaps);
     this.#changes = prepareRows(
       database,
       'SELECT revision, change FROM log WHERE revision > ? AND revision <= ? ORDER BY revision',

@@ -16,6 +16,7 @@ import { entryBatches } from '../staging.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
 import { checkSchema, openConnection, readMeta, sqliteError } from './catalog-file.ts';
 import { FormerRows } from './former-rows.ts';
+import { Gaps } from './gaps.ts';
 import { SqliteReader } from './reader.ts';
 import type { Meta, Tally } from './rows.ts';
 import { type RowChange, RunningTally } from './running-tally.ts';
@@ -156,7 +157,7 @@ export class Snapshots {
     checkTally(running.tally, meta());
     const { revision, records } = meta();
     yield { revision, records };
-    const reader = new SqliteReader(scan.database);
+    const reader = new SqliteReader(scan.database, new Gaps());
     for (let after = meta().trimmedTo; after < revision; after = Math.max(after, meta().trimmedTo)) {
       after += reader.changes(after, Math.min(after + changesPerIteration, revision)).length;
       yield { revision, records };

@@ -138,7 +138,7 @@ export class SqliteKv implements StagingKv {
     });
     const reading = openConnection(path, { readOnly: true });
     reading.exec(pageCache);
-    this.#reader = new SqliteReader(reading);
+    this.#reader = new SqliteReader(reading, this.#cache.gaps);
     this.#snapshots = new Snapshots(path, this.#transactions, (error) => this.#transactions.failOnDamage(error));
     this.#examinations = new Snapshots(path, this.#transactions, (error) => sqliteError(error, path));
   }

@@ -23,9 +23,11 @@ import {
   sqliteError,
   translated,
 } from './catalog-file.ts';
+import { Gaps } from './gaps.ts';
+import { nameOf } from './read-cache.ts';
 import { count, emptyState, encodeLogged, encodeMeta, type Meta } from './rows.ts';
 import type { Follower, RowChange } from './running-tally.ts';
-import { Searches } from './searches.ts';
+import { type FoundRow, Searches } from './searches.ts';
 
 export type TransactionOptions = {
   readonly path: string;
@@ -238,6 +240,9 @@ export class SqliteWriter implements MutableState {
   readonly #begin: StatementSync;
   readonly #commit: StatementSync;
   readonly #searches: Searches;
+  readonly #gaps = new Gaps();
+  /** The rows that the open transaction has read and not changed. Most commits expect the same bucket and layout. */
+  readonly #expected = new Map<string, FoundRow>();
   readonly #put: StatementSync;
   readonly #delete: StatementSync;
   readonly #log: StatementSync;
@@ -252,7 +257,7 @@ export class SqliteWriter implements MutableState {
     this.#database = database;
     this.#begin = database.prepare('BEGIN IMMEDIATE');
     this.#commit = database.prepare('COMMIT');
-    this.#searches = new Searches(database);
+    this.#searches = new Searches(database, this.#gaps);
     this.#put = database.prepare('REPLACE INTO entries (key, value, revision) VALUES (?, ?, ?)');
     this.#delete = database.prepare('DELETE FROM entries WHERE key = ?');
     this.#log = database.prepare('INSERT INTO log (revision, change) VALUES (?, ?)');
@@ -272,6 +277,8 @@ export class SqliteWriter implements MutableState {
 
   begin(): void {
     this.#begin.run();
+    this.#gaps.clear();
+    this.#expected.clear();
     this.#changed = [];
     this.#meta = { ...this.#committed };
   }
@@ -304,7 +311,10 @@ export class SqliteWriter implements MutableState {
   }
 
   value(key: Uint8Array): Uint8Array | undefined {
-    return this.#searches.find(key)?.entry.value;
+    const name = nameOf(key);
+    const found = this.#expected.get(name) ?? this.#searches.find(key);
+    if (found !== undefined) this.#expected.set(name, found);
+    return found?.entry.value;
   }
 
   hasAny(from: Uint8Array, to: Uint8Array): boolean {
@@ -372,6 +382,7 @@ export class SqliteWriter implements MutableState {
 
   #insert({ key, value }: Put, revision: Revision): void {
     const stored = withChecksum(key, value, revision);
+    this.#gaps.noteInsert(key);
     this.#put.run(key, stored, revision);
     this.#count({ key, stored, sign: 1 });
   }
@@ -386,7 +397,9 @@ export class SqliteWriter implements MutableState {
    * tally stays wrong, so overwriting a record cannot hide that it was read wrongly.
    */
   #uncount(key: Uint8Array): boolean {
-    const found = this.#searches.find(key);
+    const name = nameOf(key);
+    const found = this.#expected.get(name) ?? this.#searches.find(key);
+    this.#expected.delete(name);
     if (found !== undefined) this.#count({ key, stored: found.row[0] as Uint8Array, sign: -1, removed: found.entry });
     return found !== undefined;
   }
