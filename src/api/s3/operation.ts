@@ -161,7 +161,7 @@ export type LateBody = { readonly kind: 'late'; readonly reply: Promise<Reply>; 
 /** A body of exactly `bytes` bytes. If it cannot be sent completely, the connection is closed. */
 export type BuffersBody = {
   readonly bytes: number;
-  readonly reader: Pick<ObjectReader, 'buffers' | 'pieces' | 'whole' | 'plan'>;
+  readonly reader: Pick<ObjectReader, 'buffers' | 'pieces' | 'whole' | 'readNow' | 'plan'>;
 };
 
 export type Reply = {

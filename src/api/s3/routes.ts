@@ -84,7 +84,15 @@ function routeOf(operation: AnyOperation): Route {
   const { name, method, level, when: { query = {}, header, headerValue } = {} } = operation;
   // SDKs add the parameter `x-id` with the name of the operation.
   const known = new Set(['x-id', ...(operation.query ?? []), ...Object.keys(query)]);
-  return { name, group: `${method} ${level}`, header, headerValue, conditions: Object.entries(query), query: known, operation };
+  return {
+    name,
+    group: `${method} ${level}`,
+    header,
+    headerValue,
+    conditions: Object.entries(query),
+    query: known,
+    operation,
+  };
 }
 
 const levels: Readonly<Record<string, string>> = { '/': 'service', '/bucket': 'bucket', '/bucket/key': 'object' };

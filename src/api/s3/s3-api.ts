@@ -47,7 +47,8 @@ export type S3ApiOptions = AuthorizerOptions &
   };
 
 /** The body of a request, its sender, and a signal that aborts when the client disconnects. */
-export type IncomingBody = Transfer & Pick<Call, 'audit' | 'entryRunner'> & { readonly source: ByteSource; readonly requestId: string };
+export type IncomingBody = Transfer &
+  Pick<Call, 'audit' | 'entryRunner'> & { readonly source: ByteSource; readonly requestId: string };
 
 /** The maximum number of body bytes to read if the operation takes no body. No memory is reserved for such a body. */
 const maxUnexpectedBytes = 16 * 1024;
@@ -226,7 +227,12 @@ export class S3Api {
       mode,
       seed,
       expected,
-      maxBytes: { object: maxBodyBytes, archive: maxArchiveBytes, document: maxDocumentBytes, none: maxUnexpectedBytes }[operation.body],
+      maxBytes: {
+        object: maxBodyBytes,
+        archive: maxArchiveBytes,
+        document: maxDocumentBytes,
+        none: maxUnexpectedBytes,
+      }[operation.body],
       tooLarge: isObject ? 'EntityTooLarge' : 'MaxMessageLengthExceeded',
       maxChunkBytes: this.#limits.maxChunkBytes,
     });

@@ -10,12 +10,12 @@ const pack = (...files: TarFile[]) => Buffer.concat(packTar(files));
 const file = (name: string, text = name): TarFile => ({ name, bytes: Buffer.from(text) });
 const longName = `${'folder-ü/'.repeat(15)}file`;
 
-test('any names, contents and records are read as they were written', () => {
+test('any names, contents and records are read as they were written', async () => {
   const text = fc.string({ unit: 'binary', minLength: 1, maxLength: 150 }).filter((each) => !each.includes('\0'));
   const pax = fc.option(fc.dictionary(fc.constantFrom('a.b', 'c'), text, { minKeys: 1 }), { nil: undefined });
   const bytes = fc.nat(1100).map((size) => Buffer.alloc(size, size));
   const files = fc.tuple(text, bytes, pax).map(([name, bytes, pax]) => ({ name, bytes, ...(pax && { pax }) }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(files), (all) => {
       expect(readTar(pack(...all))).toEqual(all.map((each) => ({ ...each, type: 'file' })));
     }),

@@ -112,7 +112,7 @@ export function* tarMembers(archive: Uint8Array, { mayLackEnd = false } = {}): G
   const bytes = asBuffer(archive);
   let extended: Record<string, string> | undefined;
   let memberAt = 0;
-  for (let at = 0; !(mayLackEnd && memberAt === bytes.byteLength); ) {
+  for (let at = 0; !(mayLackEnd && memberAt === bytes.byteLength);) {
     if (at + blockBytes > bytes.byteLength) throw malformed('it is cut off');
     const sum = sumOf(bytes, at, at + blockBytes);
     if (sum === 0 && extended === undefined) return checkEnd(bytes.subarray(at));
@@ -196,7 +196,7 @@ function decode(bytes: Buffer, from: number, to: number): string | undefined {
 }
 
 function readRecords(content: Buffer, records: Record<string, string>): Record<string, string> {
-  for (let at = 0; at < content.byteLength; ) {
+  for (let at = 0; at < content.byteLength;) {
     const space = content.indexOf(0x20, at);
     const end = at + Number(content.toString('latin1', at, Math.min(Math.max(space, at), at + 8)));
     const equals = content.indexOf(0x3d, space);

@@ -3,7 +3,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
 import { findMovedVersion } from './content/moved-version.ts';
-import { readWhole } from './content/read-content.ts';
+import { readWhole, readWholeNow } from './content/read-content.ts';
 import type { ObjectContext } from './context.ts';
 import { piecesOf, type Readable, readableOf, storedRange } from './encryption/read-plain.ts';
 import { planOf, type ReadPlan } from './read-plan.ts';
@@ -74,6 +74,10 @@ export class ContentReader implements ObjectReader {
     const piece = readWhole(this.#context, this.#record, this.#window, { signal: this.#signal });
     if (piece !== undefined) this.#observe(!(piece instanceof Promise));
     return piece;
+  }
+
+  readNow(into: Uint8Array): boolean {
+    return this.#key === undefined && readWholeNow(this.#context, this.#record, this.#window, into);
   }
 
   plan(): ReadPlan | undefined {

@@ -290,6 +290,11 @@ export type ObjectBody = {
    * result is undefined, read in another way. It is a promise only if the data must first be read from a volume.
    */
   readonly whole: () => Awaitable<PooledBuffer | FilePiece> | undefined;
+  /**
+   * Fills `into`, which has the size of the range, if that needs no wait. After true, the reader is finished. After
+   * false, `into` has arbitrary bytes, and the content must be read in another way.
+   */
+  readonly readNow?: (into: Uint8Array) => boolean;
 };
 
 export type ObjectReader = ObjectBody & {

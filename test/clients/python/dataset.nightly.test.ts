@@ -1,4 +1,6 @@
-/** Runs the example and the tests of the package's data set with PyTorch, on the oldest and the newest Python for it. */
+/**
+ * Runs the example and the tests of the package's data set with PyTorch, on the oldest and the newest Python for it.
+ */
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -36,7 +36,7 @@ export const batchCases: readonly Case[] = [
     const copies = keys.map((key) => ({ key, headers: { 'x-amz-copy-source': `/${world.bucket}/${key}` } }));
     return { path: await newBucket(world), body: batch('copy', copies).body, ...allSucceed };
   }),
-  s3Case('PutObjectExtract', (world) => extracting(world, gzipSync(largestArchive(Buffer.alloc)))),
+  s3Case('PutObjectExtract', (world) => extracting(world, gzipSync(largestArchive((bytes) => Buffer.alloc(bytes))))),
   s3Case(
     'PutObjectExtract',
     async (world) => ({ ...(await extracting(world, gzipSync(Buffer.alloc(8 * maxArchiveBytes)))), status: 400 }),

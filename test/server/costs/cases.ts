@@ -6,4 +6,11 @@ import { hubCases } from './hub-cases.ts';
 import { objectCases } from './object-cases.ts';
 import { bucketCases, ruleCases } from './setting-cases.ts';
 
-export const cases: readonly Case[] = [...edgeCases, ...objectCases, ...batchCases, ...bucketCases, ...hubCases, ...ruleCases];
+export const cases: readonly Case[] = [
+  ...edgeCases,
+  ...objectCases,
+  ...batchCases,
+  ...bucketCases,
+  ...hubCases,
+  ...ruleCases,
+];

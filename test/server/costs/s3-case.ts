@@ -1,6 +1,7 @@
 /** Takes the method and the subresource of a request from the table of S3 operations. */
 import { operations } from '../../../src/api/s3/operations/operations.ts';
 import { present } from '../../../src/base/assert.ts';
+import { sha256Hex } from '../../support/s3-signer.ts';
 import { type Case, type Exchange, prepareExchange } from './case.ts';
 import type { World } from './world.ts';
 
@@ -9,11 +10,12 @@ export type Details = Partial<Exchange>;
 /** By default, the request concerns the deep bucket or the huge object. */
 export function s3Request({ bucket }: World, name: string, details: Details): Exchange {
   const operation = operations.find((each) => each.name === name);
-  const { method, level, when } = present(operation, `the operation ${name}`);
+  const { method, level, when, batchOf } = present(operation, `the operation ${name}`);
   const path = { service: '/', bucket: `/${bucket}`, object: `/${bucket}/a-huge` }[level];
   const selectors = Object.entries(when?.query ?? {}).map(([key, value]) => [key, value === true ? '' : value]);
   const query = { ...Object.fromEntries(selectors), ...details.query };
-  return { method, path, status: method === 'DELETE' ? 204 : 200, ...details, query };
+  const signed = batchOf && { payload: sha256Hex(details.body ?? '') };
+  return { method, path, status: method === 'DELETE' ? 204 : 200, ...signed, ...details, query };
 }
 
 export function askS3(world: World, name: string, details: Details): Promise<string> {

@@ -29,7 +29,7 @@ const compressions: readonly Compression[] = [
   { name: 'xz', magic: 'fd377a585a' },
   { name: 'zip', magic: '504b0304' },
   // The first three bytes alone could begin the name of a file.
-  ...[...'123456789'].map((level) => ({ name: 'bzip2', magic: `425a683${level}314159265359` })),
+  ...[1, 2, 3, 4, 5, 6, 7, 8, 9].map((level) => ({ name: 'bzip2', magic: `425a683${level}314159265359` })),
 ];
 
 function compressionOf(bytes: Uint8Array): Compression | undefined {
@@ -37,12 +37,16 @@ function compressionOf(bytes: Uint8Array): Compression | undefined {
   return compressions.find(({ magic }) => start.startsWith(magic));
 }
 
-type Receiving = { readonly body: Payload; readonly runner: Pick<EntryRunner<never>, 'holdArchive' | 'payForUnpacked'>; readonly held: DisposableStack };
+type Receiving = {
+  readonly body: Payload;
+  readonly runner: Pick<EntryRunner<never>, 'holdArchive' | 'payForUnpacked'>;
+  readonly held: DisposableStack;
+};
 
 /** `sent` is the body, and `members` are those of the archive in it. */
 type Received = { readonly sent: Uint8Array; readonly members: Iterable<TarMember> };
 
-/** Resolves when the whole body is verified. `held` gets the reservation for its memory. */
+/** Resolves when the whole body is verified. The result is valid until `held`, which gets its memory, is disposed. */
 export async function receiveArchive({ body, runner, held }: Receiving): Promise<Received> {
   let hold: Hold | undefined;
   let arrivedBytes = 0;
@@ -53,6 +57,8 @@ export async function receiveArchive({ body, runner, held }: Receiving): Promise
     return hold.cover(arrivedBytes);
   });
   const sent = await computeInSteps(joining(pieces));
+  // An archive outlives the young generation, so without this, every few batches would cause a full collection.
+  held.defer(() => sent.buffer.transfer(0));
   const compression = compressionOf(sent);
   // MinIO's SDK for Go writes no end. That is safe, because the length of the body is known to be right.
   if (compression === undefined) return { sent, members: tarMembers(sent, { mayLackEnd: true }) };
@@ -62,8 +68,8 @@ export async function receiveArchive({ body, runner, held }: Receiving): Promise
   return { sent, members: tarMembers(unpacked) };
 }
 
-function* joining(pieces: readonly Uint8Array[]): Computation<Uint8Array> {
-  const whole = Buffer.allocUnsafe(totalBytes(pieces));
+function* joining(pieces: readonly Uint8Array[]): Computation<Uint8Array<ArrayBuffer>> {
+  const whole = Buffer.allocUnsafeSlow(totalBytes(pieces));
   let at = 0;
   for (const piece of pieces) {
     whole.set(piece, at);
@@ -118,7 +124,10 @@ function* collecting(members: Iterable<TarMember>, naming: Naming): Computation<
     const { type, name, bytes: content, pax } = member;
     if (type === 'link' || type === 'other') {
       const kind = type === 'link' ? 'a link' : 'a device, a pipe or a sparse file';
-      throw s3Error('InvalidRequest', `An archive can have only files and folders, but ${name.slice(0, 1024)} is ${kind}`);
+      throw s3Error(
+        'InvalidRequest',
+        `An archive can have only files and folders, but ${name.slice(0, 1024)} is ${kind}`,
+      );
     }
     const key = naming(member);
     if (key !== undefined && entries.push({ key, content, headers: pax && headersIn(pax) }) > maxBatchEntries)

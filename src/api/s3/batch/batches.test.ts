@@ -90,8 +90,7 @@ describe('a download', () => {
   });
 });
 
-const ownership =
-  '<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>';
+const ownership = '<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>';
 
 test.each(['get', 'head', 'put', 'copy'] as const)('%s takes 0 to 1,000 entries', async (kind) => {
   await using s3 = await startTestS3Api();
@@ -161,7 +160,12 @@ describe('the headers of an entry', () => {
 });
 
 describe('a signature that does not cover the entries', () => {
-  const extract = { method: 'PUT', target: '/bucket/one', headers: extractHeaders, body: archiveOf([{ key: 'a', content: '' }]) };
+  const extract = {
+    method: 'PUT',
+    target: '/bucket/one',
+    headers: extractHeaders,
+    body: archiveOf([{ key: 'a', content: '' }]),
+  };
 
   test.each([batch('get', ['a']), batch('put', ['a']), extract])('is refused for $target', async (request) => {
     await using s3 = await startTestS3Api();
@@ -238,22 +242,34 @@ describe('an upload', () => {
   test('writes last files last, and only if all other entries have succeeded', async () => {
     await using s3 = await startTestS3Api();
     const keys = ['run/_SUCCESS', 'run/step/_SUCCESS', 'run/step/.metadata', 'run/step/data'];
-    const refused = await s3.ask(batch('put', [...keys, { key: 'b', headers: { 'content-md5': md5('').digest('base64') } }]));
-    expect([refused.status, ...brief(refused)]).toEqual([422, ...new Array(3).fill('OperationAborted'), 200, 'BadDigest']);
+    const refused = await s3.ask(
+      batch('put', [...keys, { key: 'b', headers: { 'content-md5': md5('').digest('base64') } }]),
+    );
+    expect([refused.status, ...brief(refused)]).toEqual([
+      422,
+      ...new Array(3).fill('OperationAborted'),
+      200,
+      'BadDigest',
+    ]);
     expect(await s3.keys()).toEqual(['run/step/data']);
     await s3.recorded(6);
     expect((await s3.ask(batch('put', keys))).status).toBe(200);
     await s3.recorded(11);
-    expect(s3.records.slice(6, 10).map(({ target }) => target)).toMatchObject(keys.toReversed().map((key) => ({ key })));
+    expect(s3.records.slice(6, 10).map(({ target }) => target)).toMatchObject(
+      keys.toReversed().map((key) => ({ key })),
+    );
   });
 });
 
 describe("MinIO's form of the upload", () => {
   const tree = (...args: string[]) =>
-    tarOf((folder) => {
-      mkdirSync(join(folder, 'sub'));
-      writeFileSync(join(folder, 'sub/b'), 'b');
-    }, ...args);
+    tarOf(
+      (folder) => {
+        mkdirSync(join(folder, 'sub'));
+        writeFileSync(join(folder, 'sub/b'), 'b');
+      },
+      ...args,
+    );
 
   test.each<[string, () => Buffer]>([
     ['plain', tree],
@@ -275,7 +291,10 @@ describe("MinIO's form of the upload", () => {
     const send = (keys: string[]) =>
       s3.ask({ method: 'PUT', target: '/bucket/x.tar', headers: extractHeaders, body: batch('put', keys).body, key });
     const denied = await send(['own/_SUCCESS', 'own/a', 'other']);
-    expect([denied.status, denied.text]).toEqual([403, expect.stringContaining('2 of 3 files were not stored, such as other')]);
+    expect([denied.status, denied.text]).toEqual([
+      403,
+      expect.stringContaining('2 of 3 files were not stored, such as other'),
+    ]);
     expect(errorCode(await send(['own/b', 'own/../c']))).toBe('InvalidRequest');
     await s3.put('/bucket/plain', 'no archive', [['x-amz-meta-snowball-auto-extract', 'false']]);
     expect(await s3.keys()).toEqual(['own/a', 'plain']);
@@ -284,7 +303,11 @@ describe("MinIO's form of the upload", () => {
 
 test('entries are counted and audited like single requests, and no byte counts twice', async () => {
   const lines: AuditEntry[] = [];
-  const log = { awaitCapacity: () => undefined, change: (_: string, line: AuditEntry) => lines.push(line), note: (line: AuditEntry) => lines.push(line) };
+  const log = {
+    awaitCapacity: () => undefined,
+    change: (_: string, line: AuditEntry) => lines.push(line),
+    note: (line: AuditEntry) => lines.push(line),
+  };
   const audit = { log, includesWrites: true };
   await using s3 = await startTestS3Api({ audit });
   const key = await s3.createKey('narrow', [allow('s3:*', 'own/*')]);
@@ -336,7 +359,10 @@ describe('the limits of a team', () => {
 
   test('count the bytes of downloads, and those of an archive after it is unpacked', async () => {
     await using s3 = await start({ writeBytes: MiB, readBytes: MiB });
-    const upload = batch('put', [{ key: 'a', content: Buffer.alloc(4 * MiB) }, { key: 'b', content: Buffer.alloc(MiB / 8) }]);
+    const upload = batch('put', [
+      { key: 'a', content: Buffer.alloc(4 * MiB) },
+      { key: 'b', content: Buffer.alloc(MiB / 8) },
+    ]);
     expect((await s3.send({ ...upload, body: gzipSync(upload.body) })).status).toBe(200);
     expect(s3.time.ms / 1000).toBeCloseTo(3.1, 0);
     await s3.send(batch('get', ['a', ...new Array(16).fill('b')]));

@@ -23,7 +23,8 @@ export async function readEntries(body: Payload): Promise<readonly BatchEntry[]>
   if (!Array.isArray(objects)) throw malformed('it must have only the list "objects"');
   if (objects.length > maxBatchEntries) throw tooManyEntries();
   const wrong = objects.findIndex((each) => !isEntry(each));
-  if (wrong >= 0) throw malformed(`entry ${wrong} must have "key", and may have "versionId" and "headers", all as text`);
+  if (wrong >= 0)
+    throw malformed(`entry ${wrong} must have "key", and may have "versionId" and "headers", all as text`);
   return objects;
 }
 

@@ -1,6 +1,7 @@
 /**
  * A download that an edge has forwarded. The site decides each entry, and sends the archive in frames. Instead of a
- * content that the edge can cache, a frame has its read plan. The edge puts the archive together (docs/design/edges.md).
+ * content that the edge can cache, a frame has its read plan. The edge puts the archive together
+ * (docs/design/edges.md).
  */
 import { allDone } from '../../../base/async/promises.ts';
 import { concatBytes, copyOf, totalBytes } from '../../../base/bytes.ts';
@@ -75,7 +76,9 @@ export async function assemble(body: AsyncIterable<PooledBuffer>, { send, openPl
   };
   const isSmall = ({ from, to }: ReadPlan) => to - from <= maxSmallBytes;
   for await (const parts of framesIn(body)) {
-    const sizes = parts.map(({ bytes, plan }) => bytes?.byteLength ?? (plan && isSmall(plan) ? plan.to - plan.from : 0));
+    const sizes = parts.map(
+      ({ bytes, plan }) => bytes?.byteLength ?? (plan && isSmall(plan) ? plan.to - plan.from : 0),
+    );
     using _held = await hold(sizes.reduce((sum, bytes) => sum + bytes, 0));
     const contents = await allDone(parts.map(async ({ plan }) => (plan && isSmall(plan) ? await collect(plan) : [])));
     const ready: Uint8Array[] = [];

@@ -38,10 +38,14 @@ export async function describeAll(entries: readonly BatchEntry[], runner: Runner
 }
 
 /**
- * If another site must serve an entry of the first group, it gets the whole batch. A later entry of that kind fails with
- * status 503, and is the first one when the client asks for it again.
+ * If another site must serve an entry of the first group, it gets the whole batch. A later entry of that kind fails
+ * with status 503, and is the first one when the client asks for it again.
  */
-export async function download(call: Call<BucketTarget>, entries: readonly BatchEntry[], runner: Runner): Promise<Reply> {
+export async function download(
+  call: Call<BucketTarget>,
+  entries: readonly BatchEntry[],
+  runner: Runner,
+): Promise<Reply> {
   // Nothing is sent while a group waits for its team's limit on requests.
   const size = Math.min(maxGroupEntries, Math.ceil(call.requester.limits?.requests ?? maxGroupEntries));
   const open = (at: number) => Promise.all(entries.slice(at, at + size).map((entry) => runner.run(entry)));
@@ -194,8 +198,9 @@ async function readInto(memory: Buffer, member: Member): Promise<void> {
   send(header);
   member.isRead = true;
   try {
-    await readAll(content, send);
-    memory.fill(0, at, to);
+    const end = at + content.bytes;
+    if (content.reader.readNow?.(memory.subarray(at, end)) !== true) await readAll(content, send);
+    memory.fill(0, end, to);
   } catch (error) {
     answer.fail(error);
   }

@@ -67,5 +67,10 @@ export async function indexReply(answers: readonly Answer<Reply>[]): Promise<Rep
   const bytes = await index.encode();
   const write = async (send: BodySink['send']) => await send(bytes);
   const headers = { 'content-type': 'application/json', 'content-length': String(bytes.byteLength) };
-  return { status: index.failed === 0 ? 200 : 422, headers, body: { kind: 'written', write }, ...aboutEntries(answers) };
+  return {
+    status: index.failed === 0 ? 200 : 422,
+    headers,
+    body: { kind: 'written', write },
+    ...aboutEntries(answers),
+  };
 }

@@ -197,7 +197,8 @@ export class Exchange {
       date: this.#context.date.now(),
     };
     const hasLength = status !== 204 && status !== 304 && headers['content-length'] === undefined;
-    if (hasLength && body.kind !== 'late' && body.kind !== 'stream' && body.kind !== 'written') own['content-length'] = String(bodyBytes(body));
+    if (hasLength && body.kind !== 'late' && body.kind !== 'stream' && body.kind !== 'written')
+      own['content-length'] = String(bodyBytes(body));
     const { isArriving, awaitsContinue } = this.#transport;
     // The connection is not reused after an unfinished request, whose rest would be parsed as the next request.
     if (isArriving || awaitsContinue || this.#context.isDraining()) own.connection = 'close';

@@ -99,7 +99,7 @@ export class Pacer {
   }
 
   async payForUnsent(bytes: number): Promise<void> {
-    for (let left = this.pacesBody ? bytes : 0; left > 0; ) left -= await this.#pay('writeBytes', left);
+    for (let left = this.pacesBody ? bytes : 0; left > 0;) left -= await this.#pay('writeBytes', left);
   }
 
   /** Call this when no more of the body will be read. */

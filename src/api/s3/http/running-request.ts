@@ -120,7 +120,9 @@ export class RunningRequest {
     this.#audit?.end();
   }
 
-  /** Waits for the memory for the next part of a reply that is sent in parts. Rejects with `busy` if that takes long. */
+  /**
+   * Waits for the memory for the next part of a reply that is sent in parts. Rejects with `busy` if that takes long.
+   */
   holdPartOfReply(bytes: number, requester: Requester): Promise<Permit> {
     const { s3Api, limits } = this.context;
     const transfer = { requester, signal: this.transport.signal, link: this.admission.link };

@@ -13,7 +13,12 @@ import { type AnyOperation, type Call, emptyReply, errorReply, holding, type Ope
 import type { BucketTarget, ObjectTarget } from '../request.ts';
 
 const anyBatch = { level: 'bucket', method: 'POST', headers: sharedHeaders, authorizesKeys: true } as const;
-const reading = { ...anyBatch, action: 's3:GetObject', versionAction: 's3:GetObjectVersion', body: 'document' } as const;
+const reading = {
+  ...anyBatch,
+  action: 's3:GetObject',
+  versionAction: 's3:GetObjectVersion',
+  body: 'document',
+} as const;
 const uploading = {
   ...anyBatch,
   action: 's3:PutObject',

@@ -16,6 +16,7 @@ import type { Content } from '../../catalog/records/version.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
 import type { FilePiece, Outcome, Piece, PieceOptions } from '../../replica/piece.ts';
 import { minFileRangeBytes, smallRangeBytes } from '../../replica/piece.ts';
+import { readResident } from '../../replica/read-resident.ts';
 import type { ObjectContext } from '../context.ts';
 import type { BlockPart } from '../read-ahead/pieces.ts';
 import { maxCachedBytes } from './cached-blocks.ts';
@@ -88,6 +89,19 @@ export function readWhole(
   if (piece === undefined) return small ? withReadAhead(context, part, { ...options, fetch }) : undefined;
   context.readAhead?.used(part);
   return piece;
+}
+
+/**
+ * Fills `into` with bytes [from, to) if they are one small block in the page cache, and returns whether it has. The
+ * block does not enter the memory cache.
+ */
+export function readWholeNow(context: ObjectContext, content: Content, window: Window, into: Uint8Array): boolean {
+  const placed = onlyReference(content, window, (name) => context.nodes?.getNow(name));
+  if (placed === undefined || placed.ref.bytes !== into.byteLength || context.skipsCaches) return false;
+  const { name, bytes } = placed.ref;
+  if (readResident(context.blocks, { name, classId: content.classId, bytes }, into) === undefined) return false;
+  context.countRead?.('volumes', bytes, window.bucket);
+  return true;
 }
 
 /**

@@ -12,30 +12,33 @@ const encryption =
   '<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm>' +
   '</ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>';
 
-test.each(seedsToRun(1, sized({ sample: 4, full: 200 })))('batches equal single requests (COPYSET_SEED=%i)', async (seed) => {
-  await using s3 = await startTestS3Api();
-  using stack = new DisposableStack();
-  const endpoint = `http://127.0.0.1:${s3.server.address.port}`;
-  const root = stack.use(new S3Client({ endpoint, ...testKey }));
-  const keys = await Promise.all(policies.map((statements, at) => s3.createKey(`key-${at}`, statements)));
-  const clients = [root, ...keys.map((key) => stack.use(new S3Client({ endpoint, ...key })))];
-  const [hasVersions, isEncrypted, hasQuota] = [seed % 2 === 1, seed % 3 === 0, seed % 4 < 2];
-  for (const bucket of twins) {
-    await root.createBucket(bucket);
-    if (hasVersions) await root.enableVersioning(bucket);
-    if (isEncrypted) expect((await s3.put(`/${bucket}?encryption`, encryption)).status).toBe(200);
-  }
-  const comparison = new Comparison(seed);
-  for (let step = 0; step < 40; step++) await comparison.step(clients);
-  if (hasQuota) {
-    for (const bucket of twins) await setQuota(s3.storage.context.kv, bucket, 300_000, { clock: systemClock });
-    // Entries that run at once could use the rest of a quota in another order.
-    for (let step = 0; step < 30; step++) await comparison.step(clients, { maxWrites: 1 });
-    expect(comparison.seen).toContain('put QuotaExceeded');
-  }
-  await comparison.compareVersions(root);
-  expect([...comparison.seen]).toEqual(expect.arrayContaining(['put 200', 'get 200', 'get AccessDenied']));
-});
+test.each(seedsToRun(1, sized({ sample: 4, full: 200 })))(
+  'batches equal single requests (COPYSET_SEED=%i)',
+  async (seed) => {
+    await using s3 = await startTestS3Api();
+    using stack = new DisposableStack();
+    const endpoint = `http://127.0.0.1:${s3.server.address.port}`;
+    const root = stack.use(new S3Client({ endpoint, ...testKey }));
+    const keys = await Promise.all(policies.map((statements, at) => s3.createKey(`key-${at}`, statements)));
+    const clients = [root, ...keys.map((key) => stack.use(new S3Client({ endpoint, ...key })))];
+    const [hasVersions, isEncrypted, hasQuota] = [seed % 2 === 1, seed % 3 === 0, seed % 4 < 2];
+    for (const bucket of twins) {
+      await root.createBucket(bucket);
+      if (hasVersions) await root.enableVersioning(bucket);
+      if (isEncrypted) expect((await s3.put(`/${bucket}?encryption`, encryption)).status).toBe(200);
+    }
+    const comparison = new Comparison(seed);
+    for (let step = 0; step < 40; step++) await comparison.step(clients);
+    if (hasQuota) {
+      for (const bucket of twins) await setQuota(s3.storage.context.kv, bucket, 300_000, { clock: systemClock });
+      // Entries that run at once could use the rest of a quota in another order.
+      for (let step = 0; step < 30; step++) await comparison.step(clients, { maxWrites: 1 });
+      expect(comparison.seen).toContain('put QuotaExceeded');
+    }
+    await comparison.compareVersions(root);
+    expect([...comparison.seen]).toEqual(expect.arrayContaining(['put 200', 'get 200', 'get AccessDenied']));
+  },
+);
 
 test('the entries of one batch fill a quota, and do not exceed it', async () => {
   await using s3 = await startTestS3Api();

@@ -25,8 +25,18 @@ export const policies: readonly (readonly object[])[] = [
   ],
   [
     { Effect: 'Allow', Action: ['s3:Get*', 's3:PutObject*'], Resource: '*' },
-    { Effect: 'Deny', Action: 's3:Get*', Resource: '*', Condition: { StringEquals: { 's3:ExistingObjectTag/a': 'secret' } } },
-    { Effect: 'Deny', Action: 's3:PutObject', Resource: '*', Condition: { Null: { 's3:x-amz-server-side-encryption': true } } },
+    {
+      Effect: 'Deny',
+      Action: 's3:Get*',
+      Resource: '*',
+      Condition: { StringEquals: { 's3:ExistingObjectTag/a': 'secret' } },
+    },
+    {
+      Effect: 'Deny',
+      Action: 's3:PutObject',
+      Resource: '*',
+      Condition: { Null: { 's3:x-amz-server-side-encryption': true } },
+    },
   ],
 ];
 
@@ -66,7 +76,13 @@ export class Comparison {
       ? order.splice(0, 1 + random.integer(maxWrites))
       : Array.from({ length: random.integer(40) }, () => pick(random, keys));
     const plans = targets.map((key) => this.#plan(kind, key, order));
-    const reply = await client.ask(batch(kind, plans.map((plan) => plan('batched')), 'batched'));
+    const reply = await client.ask(
+      batch(
+        kind,
+        plans.map((plan) => plan('batched')),
+        'batched',
+      ),
+    );
     const batched = resultsIn(reply);
     const singles: Outcome[] = [];
     for (const plan of plans) singles.push(await sendSingle(client, kind, plan('singles')));
@@ -95,25 +111,34 @@ export class Comparison {
     if (kind === 'get' || kind === 'head') {
       const range = pick(random, ['bytes=1-2', 'bytes=-600', 'bytes=1000-', 'bytes=9999999-']);
       const conditions = pick(random, [{ 'if-none-match': '*' }, { 'if-match': '"other"' }]);
-      const headers = some({ range }, conditions, { 'x-amz-checksum-mode': 'ENABLED' }, customerKey(pick(random, ['k', 'l'])));
+      const headers = some(
+        { range },
+        conditions,
+        { 'x-amz-checksum-mode': 'ENABLED' },
+        customerKey(pick(random, ['k', 'l'])),
+      );
       return (twin) => ({ key, versionId: versionIn(twin), headers });
     }
     const sse = { 'x-amz-server-side-encryption': pick(random, ['AES256', 'aws:kms']) };
     const ofObject = {
-      ...some({ 'content-type': 'text/plain', 'content-disposition': 'inline; filename="ü"' }, { 'x-amz-meta-note': 'né' }),
+      ...some({ 'content-type': 'text/plain', 'content-language': 'ü' }, { 'x-amz-meta-note': 'né' }),
       ...some({ 'x-amz-tagging': pick(random, ['a=secret', 'a=b']) }, { 'if-none-match': '*' }),
       ...pick(random, [{}, {}, {}, sse, sse, customerKey('k')]),
     };
     if (kind === 'copy') {
       const replace = { 'x-amz-metadata-directive': 'REPLACE', 'x-amz-tagging-directive': 'REPLACE' };
       const headers = { ...ofObject, ...some(replace, customerKey('k', 'x-amz-copy-source-')) };
-      const source = (twin: Twin) => `${twin}/${encode(read)}${version === undefined ? '' : `?versionId=${versionIn(twin)}`}`;
+      const source = (twin: Twin) =>
+        `${twin}/${encode(read)}${version === undefined ? '' : `?versionId=${versionIn(twin)}`}`;
       return (twin) => ({ key, headers: { ...headers, 'x-amz-copy-source': source(twin) } });
     }
     const from = random.integer(100_000);
     const content = this.#noise.subarray(from, from + pick(random, sizes));
     const hashed = random.integer(3) === 0 ? 'other' : content;
-    const checks = some({ 'content-md5': digest('md5', hashed) }, { 'x-amz-checksum-sha256': digest('sha256', hashed) });
+    const checks = some(
+      { 'content-md5': digest('md5', hashed) },
+      { 'x-amz-checksum-sha256': digest('sha256', hashed) },
+    );
     return () => ({ key, content, headers: { ...ofObject, ...checks } });
   }
 
@@ -144,7 +169,11 @@ export class Comparison {
 const ofConnection = /^(date|server|connection|keep-alive|x-amz-request-id|x-amz-id-2|x-content-type-options)$/;
 const methods = { get: 'GET', head: 'HEAD', put: 'PUT', copy: 'PUT' } as const;
 
-async function sendSingle(client: S3Client, kind: Kind, { key, versionId, headers = {}, content }: Entry): Promise<Outcome> {
+async function sendSingle(
+  client: S3Client,
+  kind: Kind,
+  { key, versionId, headers = {}, content }: Entry,
+): Promise<Outcome> {
   const request: Ask = {
     method: methods[kind],
     target: `/singles/${encode(key)}${versionId === undefined ? '' : `?versionId=${versionId}`}`,
@@ -159,7 +188,8 @@ async function sendSingle(client: S3Client, kind: Kind, { key, versionId, header
 }
 
 function headersOf(kind: Kind, { headers, body }: S3Answer): Record<string, string> {
-  const isOfReply = (name: string) => ofConnection.test(name) || (methods[kind] === 'PUT' && name.startsWith('content-'));
+  const isOfReply = (name: string) =>
+    ofConnection.test(name) || (methods[kind] === 'PUT' && name.startsWith('content-'));
   const own = Object.entries(headers).filter(([name]) => !isOfReply(name));
   // The result of a copy has the elements of its document as headers.
   const elements = kind === 'copy' ? [...body.toString().matchAll(/<(ETag|Checksum\w+)>/g)] : [];

@@ -8,7 +8,7 @@ import { Comparison, policies, twins } from './compare.ts';
 
 const seed = Number(process.env.COPYSET_SEED ?? 1);
 
-test('batches equal single requests through any node, and a node that is killed loses no acknowledged entry', async () => {
+test('batches equal single requests through any node, and a killed node loses no acknowledged entry', async () => {
   await using site = await startVirtualNodes(3);
   using stack = new DisposableStack();
   const [first, second, third] = site.nodes;
@@ -16,7 +16,10 @@ test('batches equal single requests through any node, and a node that is killed 
   for (const bucket of twins) await first.s3.enableVersioning(bucket);
   const clients: S3Client[] = [];
   for (const [at, Statement] of policies.entries()) {
-    const key = await first.admin.createKey({ name: `key-${at}`, policy: JSON.stringify({ Version: '2012-10-17', Statement }) });
+    const key = await first.admin.createKey({
+      name: `key-${at}`,
+      policy: JSON.stringify({ Version: '2012-10-17', Statement }),
+    });
     for (const { endpoint } of [second, third]) clients.push(stack.use(new S3Client({ endpoint, ...key })));
   }
   const comparison = new Comparison(seed);
@@ -24,8 +27,13 @@ test('batches equal single requests through any node, and a node that is killed 
 
   // Each node gets an upload, and the first is killed when it has written some of its objects.
   const random = seededRandom(seed);
-  const folders = site.nodes.map(({ name }) => [`${name}/_SUCCESS`, ...Array.from({ length: 200 }, (_, at) => `${name}/${at}`)]);
-  const uploads = site.nodes.map(({ s3 }, at) => s3.ask(batch('put', folders[at] ?? [])).then(resultsIn, () => undefined));
+  const folders = site.nodes.map(({ name }) => [
+    `${name}/_SUCCESS`,
+    ...Array.from({ length: 200 }, (_, at) => `${name}/${at}`),
+  ]);
+  const uploads = site.nodes.map(({ s3 }, at) =>
+    s3.ask(batch('put', folders[at] ?? [])).then(resultsIn, () => undefined),
+  );
   const isStored = async () => (await second.s3.list('bucket')).some(({ key }) => key.startsWith(first.name));
   while (!(await isStored())) await sleep(random.integer(2));
   await first.kill();

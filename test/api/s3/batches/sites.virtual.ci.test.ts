@@ -24,7 +24,7 @@ const edge = stack.use(await TestEdge.start(a.admin, 'gpu', ['bucket']));
 const once = (key: string) => ({ key, headers: { 'if-none-match': '*' } });
 const copy = (key: string, source: string) => ({ key, headers: { 'x-amz-copy-source': source } });
 
-test('a replica sends writes to the home, and its clients read them at once, also after a partial failure', async () => {
+test('a replica sends writes to the home, and its clients read them at once, also if some fail', async () => {
   await expect.poll(async () => (await b.admin.status()).replication?.length, { timeout: 30_000 }).toBe(2);
   expect(brief(await replica.ask(batch('put', ['a'])))).toEqual([200]);
   expect(brief(await replica.ask(batch('put', [once('a'), 'b'])))).toEqual(['PreconditionFailed', 200]);
@@ -58,7 +58,9 @@ test("an edge serves an application's download from its cache, as far as it does
   expect((await app.ask(batch('put', files))).status).toBe(200);
   const range = { key: 'own/3', headers: { range: 'bytes=5-9' } };
   const request = batch('get', ['a', ...Array.from({ length: 5 }, () => files.map(({ key }) => key)).flat(), range]);
-  const expected = resultsIn(await connect(a.server.endpoint, key).ask(request)).map(({ content }) => content?.toBase64());
+  const expected = resultsIn(await connect(a.server.endpoint, key).ask(request)).map(({ content }) =>
+    content?.toBase64(),
+  );
   expect(expected.filter((content) => content === undefined)).toHaveLength(1);
   const crossed: number[] = [];
   for (let round = 0; round < 2; round++) {
@@ -77,7 +79,11 @@ test("the edge's own key reads only what is not encrypted, and writes nothing", 
   expect([brief(local), local.headers['x-copyset-view-age']]).toEqual([['a', 'NoSuchKey'], expect.any(String)]);
   for (const kind of ['get', 'head'] as const)
     expect(brief(await own.ask(batch(kind, ['own/1-sse', 'missing'])))).toEqual(['AccessDenied', 'NoSuchKey']);
-  for (const request of [batch('put', ['new']), batch('copy', [copy('new', 'bucket/a')]), batch('get', ['free'], 'shared')])
+  for (const request of [
+    batch('put', ['new']),
+    batch('copy', [copy('new', 'bucket/a')]),
+    batch('get', ['free'], 'shared'),
+  ])
     expect((await own.ask(request)).status).toBe(403);
 });
 

@@ -22,7 +22,8 @@ export type Names = { readonly uploadId: string };
 export function draftOf(operation: AnyOperation, names: Names): Draft {
   const body = Buffer.from(bodies[operation.body]);
   const header = operation.when?.header;
-  const headers = header === undefined ? [] : [[header, operation.when?.headerValue ?? headerValues[header] ?? '1'] as const];
+  const headers =
+    header === undefined ? [] : [[header, operation.when?.headerValue ?? headerValues[header] ?? '1'] as const];
   return withBody({ method: operation.method, target: targetOf(operation, names), headers, body, payload: '' }, body);
 }
 

@@ -89,7 +89,9 @@ function payloadDefectsOf(route: AnyOperation): readonly Defect[] {
   const defects = payloadDefects.filter(({ isHeadChecksum = false }) => !(isOfObject && isHeadChecksum));
   if (route.batchOf === undefined) return defects;
   // A batch is refused before its body is read, unless its signature covers that body.
-  return defects.map((each) => (/^unsigned(?!: content-md5)/.test(each.name) ? { ...each, code: 'AccessDenied' } : each));
+  return defects.map((each) =>
+    /^unsigned(?!: content-md5|.*crc16)/.test(each.name) ? { ...each, code: 'AccessDenied' } : each,
+  );
 }
 
 describe('a manipulated body', () => {
@@ -194,7 +196,9 @@ describe('the same requests without a defect', () => {
     const wire = goodPayloads[mode]?.(draftOf(route, store.names), store.signer) as Wire;
     const reply = await store.send(wire);
     if (route.body === 'object') expect([reply.status, reply.body.toString()]).toEqual([200, '']);
-    else if (route.batchOf !== undefined && /^(un|pre)signed/.test(mode)) expect(shown(wire, reply)).toBe('AccessDenied');
+    else if (route.batchOf !== undefined && /^(un|pre)signed/.test(mode))
+      expect(shown(wire, reply)).toBe('AccessDenied');
+    else if (route.body === 'archive') expect(reply.body.toString()).toContain('tar archive');
     else expect(codesOfPayloads).not.toContain(shown(wire, reply));
   });
 });

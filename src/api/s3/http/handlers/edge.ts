@@ -40,7 +40,12 @@ function withoutFrames(request: RunningRequest, reply: Reply): Reply {
   const { [framesHeader]: mark, ...headers } = reply.headers;
   if (mark === undefined || body.kind !== 'stream') return reply;
   const requester = { key: '', address: request.client.address, team: currentTeam() };
-  const openPlan = (plan: ReadPlan) => request.context.s3Api.openPlan(plan, { requester, signal: request.transport.signal });
+  const openPlan = (plan: ReadPlan) =>
+    request.context.s3Api.openPlan(plan, { requester, signal: request.transport.signal });
   const hold = (bytes: number) => request.holdPartOfReply(bytes, requester);
-  return { ...reply, headers, body: { kind: 'written', write: (send) => assemble(body.buffers, { send, openPlan, hold }) } };
+  return {
+    ...reply,
+    headers,
+    body: { kind: 'written', write: (send) => assemble(body.buffers, { send, openPlan, hold }) },
+  };
 }

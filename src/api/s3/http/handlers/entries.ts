@@ -1,4 +1,6 @@
-/** Takes each entry of a batch through the steps of a single request: limits, authorization, audit, operation and logs. */
+/**
+ * Takes each entry of a batch through the steps of a single request: limits, authorization, audit, operation and logs.
+ */
 import { present } from '../../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../../base/async/abort.ts';
 import type { Permit } from '../../../../base/async/semaphore.ts';
@@ -19,7 +21,7 @@ import type { IncomingBody } from '../../s3-api.ts';
 import type { Hold } from '../../transfer-memory.ts';
 import { RequestAudit } from '../request-audit.ts';
 import type { Outcome, RequestRecord } from '../request-record.ts';
-import { type RunningRequest } from '../running-request.ts';
+import type { RunningRequest } from '../running-request.ts';
 
 /** The sender's key and the rules of buckets are read again after this time, so that a change reaches a long batch. */
 const rulesLifetimeMs = 50;
@@ -62,14 +64,18 @@ export class BatchRunner implements EntryRunner<Reply> {
       if (this.#steps.isPauseDue()) await this.#steps.pause();
       throwIfAborted(this.#incoming.signal);
       const request = this.#requestOf(entry);
-      if (this.#kind.name === 'CopyObject') running.outcome.copySource = context.s3Api.authorizer.describeSource(request.head);
+      if (this.#kind.name === 'CopyObject')
+        running.outcome.copySource = context.s3Api.authorizer.describeSource(request.head);
       const authorized = this.#checkRoute(await (await this.#authorizer())(request));
       running.outcome.operation = authorized.operation.name;
       const audit = isWrite ? running.openAudit() : undefined;
       const auditWait = audit?.begin();
       if (auditWait !== undefined) await auditWait;
       const source = new Content(entry.content ?? emptyBytes, this.#steps);
-      const reply = await context.s3Api.serve({ ...authorized, mode: verifiedMode }, { ...this.#incoming, audit, source });
+      const reply = await context.s3Api.serve(
+        { ...authorized, mode: verifiedMode },
+        { ...this.#incoming, audit, source },
+      );
       running.succeed(reply.body.kind === 'late' ? await reply.body.reply : reply);
     } catch (error) {
       running.fail(error);
@@ -119,7 +125,11 @@ export class BatchRunner implements EntryRunner<Reply> {
   #requestOf(entry: Entry): { readonly head: RequestHead; readonly query: Query; readonly target: ObjectTarget } {
     const { key, versionId } = entry;
     checkKey(key);
-    return { head: this.#headOf(entry), query: queryOf(versionId), target: { level: 'object', bucket: this.#bucket, key } };
+    return {
+      head: this.#headOf(entry),
+      query: queryOf(versionId),
+      target: { level: 'object', bucket: this.#bucket, key },
+    };
   }
 
   /** Without this check, a copy that lacks its source would replace its target with an empty object. */
@@ -136,7 +146,10 @@ export class BatchRunner implements EntryRunner<Reply> {
     const { s3Api, clock } = this.#request.context;
     const nowMs = clock.monotonicMs();
     if (this.#rules === undefined || nowMs > this.#rules.untilMs)
-      this.#rules = { authorizer: s3Api.authorizer.forEntries(this.#batch, this.#incoming), untilMs: nowMs + rulesLifetimeMs };
+      this.#rules = {
+        authorizer: s3Api.authorizer.forEntries(this.#batch, this.#incoming),
+        untilMs: nowMs + rulesLifetimeMs,
+      };
     return this.#rules.authorizer;
   }
 
@@ -147,7 +160,8 @@ export class BatchRunner implements EntryRunner<Reply> {
   #pay(): Promise<void> {
     const { admission, context } = this.#request;
     this.#paid = this.#paid.then(() => {
-      if (this.#kind.method === 'GET' || admission.entryWaitMs < context.limits.maxWaitMs) return admission.payForEntry();
+      if (this.#kind.method === 'GET' || admission.entryWaitMs < context.limits.maxWaitMs)
+        return admission.payForEntry();
       throw new CopysetError('busy', "the batch has waited too long for its team's limit on requests");
     });
     return this.#paid;

@@ -38,7 +38,14 @@ export async function serveS3Request(request: RunningRequest): Promise<Reply> {
   if (auditWait !== undefined) await auditWait;
   if (request.edgeHeaders !== undefined && readsBody)
     request.keptBody = new RepeatableBody(source, 2 * context.limits.maxDocumentBytes);
-  const incoming = { audit, source: request.keptBody ?? source, requester, requestId: request.id, signal, link: admission.link };
+  const incoming = {
+    audit,
+    source: request.keptBody ?? source,
+    requester,
+    requestId: request.id,
+    signal,
+    link: admission.link,
+  };
   if (authorized.ownSite === undefined) return await serveHere(request, authorized, incoming);
   return await serveOrForward(request, authorized, incoming, serveHere);
 }
