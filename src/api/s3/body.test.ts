@@ -135,6 +135,16 @@ describe('payload modes', () => {
     expect(await refusal({ payload: sha256Hex('other'), bytes: hello })).toBe('XAmzContentSHA256Mismatch');
   });
 
+  test('the hash and a SHA-256 checksum are both verified', async () => {
+    const checksumOf = (text: string) => ({
+      'x-amz-checksum-sha256': Buffer.from(sha256Hex(text), 'hex').toString('base64'),
+    });
+    const right = { payload: sha256Hex(hello), bytes: hello, headers: checksumOf('hello') };
+    expect(await take(open(right))).toBe('hello');
+    expect(await refusal({ ...right, payload: sha256Hex('other') })).toBe('XAmzContentSHA256Mismatch');
+    expect(await refusal({ ...right, headers: checksumOf('other') })).toBe('BadDigest');
+  });
+
   test('an unsigned body is accepted', async () => {
     expect(await take(open({ payload: 'UNSIGNED-PAYLOAD', bytes: hello }))).toBe('hello');
   });

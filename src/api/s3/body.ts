@@ -8,7 +8,7 @@ import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Computation } from '../../base/async/computation.ts';
 import { computeInSteps, Steps } from '../../base/async/steps.ts';
-import { concatBytes, equalBytes, fromUtf8, totalBytes } from '../../base/bytes.ts';
+import { concatBytes, equalBytes, fromUtf8, hex, totalBytes } from '../../base/bytes.ts';
 import { BodyHasher, startHash } from '../../base/hash/hash.ts';
 import type { ByteSink, ByteSource } from '../../base/streams/byte-source.ts';
 import { copiesOf } from '../../base/streams/byte-stages.ts';
@@ -75,7 +75,7 @@ export class Payload implements Body, ByteSource, ByteSink {
     assert(this.#ended, 'a body is sealed after its last buffer');
     const { expected, mode } = this.#options;
     if (expected.decodedBytes !== undefined && this.#bytes !== expected.decodedBytes) throw s3Error('IncompleteBody');
-    if (mode.kind === 'hashed') this.#verifySha256(mode.sha256);
+    if (mode.kind === 'hashed') this.#verifySha256(mode.sha256, digest);
     return { checksum: this.#verifyChecksum(digest, this.#decoder?.finish()) };
   }
 
@@ -108,13 +108,14 @@ export class Payload implements Body, ByteSource, ByteSink {
 
   #open(): ByteSource {
     const { source, mode } = this.#options;
-    if (mode.kind === 'hashed') this.#sha256 = new BodyHasher('sha256');
+    // The reader computes the client's checksum, so the same hash is not computed here again.
+    if (mode.kind === 'hashed' && this.checksumKind !== 'sha256') this.#sha256 = new BodyHasher('sha256');
     this.#decoder = chunkDecoder(this.#options);
     return this.#decoder === undefined ? source : new UnwrappedChunks(source, this.#decoder);
   }
 
-  #verifySha256(expected: string): void {
-    const digest = this.#sha256?.finish();
+  #verifySha256(expected: string, ofReader: Uint8Array | undefined): void {
+    const digest = this.checksumKind === 'sha256' ? ofReader && hex(ofReader) : this.#sha256?.finish();
     assert(digest !== undefined, 'a hashed body is hashed');
     if (digest !== expected) throw s3Error('XAmzContentSHA256Mismatch');
   }
