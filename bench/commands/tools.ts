@@ -50,7 +50,7 @@ export async function environmentFor(store: Store, home: string, trusted: readon
     AWS_SECRET_ACCESS_KEY: secretAccessKey,
     AWS_REGION: 'us-east-1',
     AWS_EC2_METADATA_DISABLED: 'true',
-    ...(isTls && { AWS_CA_BUNDLE: certificates, SSL_CERT_FILE: certificates }),
+    ...(isTls && { AWS_CA_BUNDLE: certificates, SSL_CERT_FILE: certificates, NODE_EXTRA_CA_CERTS: certificates }),
   };
 }
 
