@@ -1,6 +1,8 @@
 #!/usr/bin/env node
 /** The `copyset` command. */
+import { runBundled } from './bundle.mjs';
 import { checkMachine, runScript } from './runtime.mjs';
 
 checkMachine();
-runScript('src/cli/main.ts', process.argv.slice(2));
+const args = process.argv.slice(2);
+if (!(await runBundled(args))) runScript('src/cli/main.ts', args);

@@ -2,9 +2,10 @@
  * Finds a suitable Node and runs the program with it. This file and the scripts that use it must be parsable by Node 14,
  * so that users of an old Node get a clear message.
  */
-import { existsSync } from 'node:fs';
-import os from 'node:os';
 import { fileURLToPath } from 'node:url';
+
+/** An import would also load everything that the module itself loads only on demand. Call `checkMachine` first. */
+export const builtin = (name) => process.getBuiltinModule(`node:${name}`);
 
 export const root = fileURLToPath(new URL('..', import.meta.url));
 
@@ -19,19 +20,19 @@ const runningNode = Number.parseInt(process.versions.node, 10);
 const packagedNode = `${root}node_modules/node/bin/node`;
 
 /** File system calls block a thread each, even if they hang. See src/store/disk/os/thread-shares.ts. */
-const poolThreads = '128';
+export const poolThreads = '128';
 
 /**
  * Makes glibc return freed memory to the system earlier; by default it keeps up to 32 MiB per allocation. Other
  * allocators ignore these variables.
  */
-const allocator = {
+const allocator = () => ({
   // Threads that share an arena wait for each other, but each arena keeps free memory of its own.
-  MALLOC_ARENA_MAX: String(Math.max(2, Math.min(os.availableParallelism?.() ?? 2, 16))),
+  MALLOC_ARENA_MAX: String(Math.max(2, Math.min(builtin('os').availableParallelism(), 16))),
   // Larger allocations get new pages every time. The ciphertext of a slice of 256 KiB must stay below this size.
   MALLOC_MMAP_THRESHOLD_: String(512 * 1024),
   MALLOC_TRIM_THRESHOLD_: String(4 * 1024 * 1024),
-};
+});
 
 /**
  * Size of V8's young generation. With the default, 64 parallel requests fill it in a few milliseconds, and copying their
@@ -56,17 +57,22 @@ const fewerCollections = '--external-memory-accounted-in-global-limit';
  */
 const noFastCalls = '--no-turbo-fast-api-calls';
 
+/** Later releases do not get these flags, because Node does not start with a flag that V8 has dropped. */
+const flagsOfNode26 = [fewerCollections, noFastCalls];
+
+/** The flags that this process can still set when it is running. */
+export const switchableFlags = runningNode === 26 ? flagsOfNode26 : [];
+
 /** The flags of V8 for every process that runs Copyset's code. The tests pass them too. */
 export const v8Flags = [
   `--max-semi-space-size=${youngGenerationMiB}`,
   `--min-semi-space-size=${youngGenerationMiB}`,
   `--heap-growing-percent=${heapGrowthPercent}`,
-  // Later releases do not get these flags, because Node does not start with a flag that V8 has dropped.
-  ...(findNode() === packagedNode || runningNode === 26 ? [fewerCollections, noFastCalls] : []),
+  ...(runningNode > 26 && findNode() === packagedNode ? flagsOfNode26 : switchableFlags),
 ];
 
 /** Lets later starts skip compilation. Node ignores it if the folder is not writable. */
-const compileCache = `${root}node_modules/.cache/copyset`;
+export const compileCache = `${root}node_modules/.cache/copyset`;
 
 export function print(line) {
   process.stderr.write(`copyset: ${line}\n`);
@@ -87,7 +93,7 @@ export function checkMachine() {
 
 /** Returns the pinned Node of a clone or of the Debian package, and otherwise the current one. */
 export function findNode() {
-  return existsSync(packagedNode) ? packagedNode : process.execPath;
+  return builtin('fs').existsSync(packagedNode) ? packagedNode : process.execPath;
 }
 
 /** Replaces this process by the script. */
@@ -96,6 +102,6 @@ export function runScript(script, args) {
   const flags = ['--disable-warning=ExperimentalWarning', ...v8Flags];
   if (script.endsWith('.ts')) flags.push(`--import=${new URL('resolve-sources.mjs', import.meta.url).href}`);
   const argv = [...flags, root + script, ...args];
-  const env = { ...allocator, UV_THREADPOOL_SIZE: poolThreads, NODE_COMPILE_CACHE: compileCache, ...process.env };
+  const env = { ...allocator(), UV_THREADPOOL_SIZE: poolThreads, NODE_COMPILE_CACHE: compileCache, ...process.env };
   process.execve(node, [node, ...argv], env);
 }

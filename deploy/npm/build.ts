@@ -13,6 +13,7 @@ import { join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { packaged, root } from '../../tools/process.ts';
+import { bundleCommands } from './bundle.ts';
 
 const execute = promisify(execFile);
 
@@ -63,12 +64,14 @@ export async function compile(folder: string, ...flags: readonly string[]): Prom
   } catch (cause) {
     throw new Error(`the package does not compile:\n${(cause as { stdout?: string }).stdout}`, { cause });
   }
-  for (const path of ['bin/copyset.mjs', 'bin/runtime.mjs']) await cp(join(root, path), join(folder, path));
+  for (const name of ['copyset.mjs', 'bundle.mjs', 'runtime.mjs'])
+    await cp(join(root, 'bin', name), join(folder, 'bin', name));
   for (const { file, module } of otherReferences) {
     const text = await readFile(join(folder, file), 'utf8');
     if (!text.includes(`'${module}.ts'`)) throw new Error(`${file} no longer names ${module}.ts; update this script`);
     await writeFile(join(folder, file), text.replace(`'${module}.ts'`, `'${module}.js'`));
   }
+  await bundleCommands(folder, 'package', join(folder, 'bin/commands.bundle'));
 }
 
 /** Optional packages for other platforms are in the lock file, but not installed. */

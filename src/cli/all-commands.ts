@@ -1,7 +1,7 @@
 /** All commands but the planner's. The help lists those with the same first word in this order. */
 
 import type { Command } from '../clients/terminal/command.ts';
-import { everydayCommands } from './client/everyday-commands.ts';
+import { loadEverydayCommands } from './client/everyday-commands.ts';
 import { serverCommands } from './server/server-commands.ts';
 
 /** Where the two kinds share their first word, these come first, then those of the server, and then the rest. */
@@ -17,6 +17,6 @@ const listedFirst: readonly Command['name'][] = [
 
 const rankOf = ({ name }: Command) => (listedFirst.includes(name) ? listedFirst.indexOf(name) : listedFirst.length);
 
-export const commands: readonly Command[] = [...serverCommands, ...everydayCommands].toSorted(
+export const commands: readonly Command[] = [...serverCommands, ...(await loadEverydayCommands())].toSorted(
   (left, right) => rankOf(left) - rankOf(right),
 );

@@ -3,7 +3,7 @@
  * same file only to find that server and its root key.
  */
 
-import { access, constants } from 'node:fs/promises';
+import { accessSync, constants } from 'node:fs';
 import { join } from 'node:path';
 import type { ConfigFile } from '../base/config/file.ts';
 import {
@@ -54,7 +54,7 @@ export async function optionsOf(
     return { ...resolved, configuredKey: async () => undefined };
   }
   const isChosen = path !== undefined || given.dir !== undefined || environment.COPYSET_DIR !== undefined;
-  const usesService = !isChosen && names.includes('dir') && (await shouldUseService(serviceFile, localStore));
+  const usesService = !isChosen && names.includes('dir') && shouldUseService(serviceFile, localStore);
   const whole = await readFileAt(usesService ? serviceFile : path, devOptionNames);
   const wanted: readonly OptionName[] = ['dir', ...optionNamesOf(command.fromServerFile ?? [])];
   const file = only(wanted, whole);
@@ -80,7 +80,7 @@ function only(names: readonly OptionName[], file: OptionFile | undefined): Optio
 async function readNodeFile(given: Given, environment: Environment, file: ConfigFile | undefined) {
   const path = join(resolveOptions(allOptions, ['dir'], { given, environment, file }).dir, nodeConfigName);
   const names = devOptionNames.filter((name) => name !== 'dir');
-  return (await isReadable(path)) ? readFileAt(path, names) : undefined;
+  return isReadable(path) ? readFileAt(path, names) : undefined;
 }
 
 /** Reads the configuration file, if there is one. The YAML parser is loaded only in that case. */
@@ -91,13 +91,14 @@ async function readFileAt(path: string | undefined, names: readonly OptionName[]
 }
 
 /** Whether to use the store of the installed service. A store in the current directory takes precedence. */
-async function shouldUseService(serviceFile: string, localStore: string): Promise<boolean> {
-  return !(await isReadable(localStore)) && (await isReadable(serviceFile));
+function shouldUseService(serviceFile: string, localStore: string): boolean {
+  return !isReadable(localStore) && isReadable(serviceFile);
 }
 
-async function isReadable(path: string): Promise<boolean> {
+/** An asynchronous call would start all threads of the pool, which a short command does not need. */
+function isReadable(path: string): boolean {
   try {
-    await access(path, constants.R_OK);
+    accessSync(path, constants.R_OK);
     return true;
   } catch {
     return false; // It does not matter why the path is unreadable.

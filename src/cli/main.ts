@@ -1,17 +1,3 @@
-import { processTerminal } from '../clients/terminal/terminal.ts';
-import { exitSoon } from './common/exit-soon.ts';
-import { reportError, toCommandError, withHint } from './common/report-error.ts';
-import { runProgram } from './program.ts';
+import { runProcess } from './run-process.ts';
 
-/** A closed pipe (`copyset volume ls | head -1`) is not an error. Any other failure of the output ends the command. */
-process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-  if (error.code === 'EPIPE') return;
-  const problem = withHint(toCommandError(error, 'cannot write the output'), 'send the output to another file');
-  process.exit(reportError(problem, processTerminal, false));
-});
-
-/** The process must outlive a full log disk and a closed terminal. Node tries again with each later line. */
-process.stderr.on('error', () => undefined);
-
-process.exitCode = await runProgram(process.argv.slice(2), processTerminal);
-exitSoon();
+await runProcess(process.argv.slice(2));

@@ -4,6 +4,7 @@ import { runWithText } from '../../test/support/run-command.ts';
 import { commandsOf } from '../clients/terminal/command.ts';
 import { headings } from '../clients/terminal/headings.ts';
 import { commands } from './all-commands.ts';
+import { everydayFiles, loadEverydayCommands } from './client/everyday-commands.ts';
 
 const run = (line: string) => runWithText(line.split(' '));
 const headingsIn = (help: string) => help.match(/^\S.*(?=:$)/gm);
@@ -51,4 +52,11 @@ test('no command uses a synonym of a usual verb', () => {
 test.each(['key', 'role'])('`%s set` refuses contradictory flags, and a call without a change', async (group) => {
   expect((await run(`${group} set ANN --disable --enable`)).err).toContain('exclude one another');
   expect((await run(`${group} set ANN`)).err).toContain('Say what to change');
+});
+
+test('each file of everyday commands is listed with their first words', async () => {
+  for (const row of everydayFiles) {
+    const words = (await loadEverydayCommands([row])).map(({ name }) => name.split(' ')[0]);
+    expect(new Set(row[0])).toEqual(new Set(words));
+  }
 });

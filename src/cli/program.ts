@@ -12,7 +12,7 @@ import { createOutput, escapingTerminal } from '../clients/terminal/print.ts';
 import type { Terminal } from '../clients/terminal/terminal.ts';
 import { byTopic } from '../contracts/options/topics.ts';
 import { refuseUnexpandedPath } from '../contracts/options/unexpanded.ts';
-import { everydayCommands } from './client/everyday-commands.ts';
+import { everydayCommandsFor } from './client/everyday-commands.ts';
 import { optionsOf } from './command-options.ts';
 import { adminConnection } from './common/connect-admin.ts';
 import { reportError } from './common/report-error.ts';
@@ -22,8 +22,8 @@ import { allOptions, type OptionName, optionNamesOf } from './options.ts';
 
 /** Loads only the commands that the arguments can mean, so that an everyday command starts quickly. */
 async function commandsFor(args: readonly string[]): Promise<readonly Command[]> {
-  const isNamed = ({ name }: Command) => name.split(' ').every((word, at) => args[at] === word);
-  if (everydayCommands.some(isNamed)) return everydayCommands;
+  const everyday = await everydayCommandsFor(args);
+  if (everyday !== undefined) return everyday;
   const { commands } = await import('./all-commands.ts');
   if (args[0] !== 'plan' && args[0] !== 'help') return commands;
   const { planCommands } = await import('../../planner/commands.ts');
@@ -73,8 +73,11 @@ type Action = (command: Command, given: Given, positional: readonly string[]) =>
 
 function parserOf(all: readonly Command[], terminal: Terminal, action: Action): Parser {
   const program = withTerminal(new Parser('copyset').version(version), terminal).enablePositionalOptions();
+  const words = new Set(all.map(({ name }) => name.split(' ')[0]));
   for (const entries of Object.values(headings)) {
     for (const [word, text] of Object.entries<string | undefined>(entries)) {
+      // The other words are needed only as suggestions for an unknown one.
+      if (words.size === 1 && !words.has(word)) continue;
       const entry = withTerminal(program.command(word), terminal);
       if (text !== undefined) entry.description(text).enablePositionalOptions();
       for (const command of commandsOf(word, all))

@@ -54,6 +54,7 @@ export async function serveAdmin(stack: AsyncDisposableStack, deps: AdminDepende
   const admin = await startAdmin({
     service: { ...service, status },
     directory,
+    endpoint,
     listen,
     log,
     audit,

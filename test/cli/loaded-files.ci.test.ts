@@ -62,3 +62,10 @@ test.each(['ls s3://models', 'status', 'volume ls', 'edge ls'])(
     expect(files.filter((path) => isOfServer(path) && !declaresOptions(path))).toEqual([]);
   },
 );
+
+test('`copyset ls` loads no other command, and nothing that transfers files', async () => {
+  const files = await filesLoadedBy('src/cli/main.ts', 'ls', '--dir', server.directory);
+  expect(files.filter((path) => /^cli\/client\/(commands|transfer)\//.test(path))).toEqual([
+    'cli/client/commands/ls.ts',
+  ]);
+});

@@ -3,7 +3,8 @@ import * as fc from 'fast-check';
 import { createBLAKE3, createCRC32 } from 'hash-wasm';
 import { describe, expect, test } from 'vitest';
 import { concatBytes, hex, utf8 } from '../bytes.ts';
-import { BodyHasher, blake3, crc32, crc32c, sha256, startBlake3, startHash } from './hash.ts';
+import { blake3, startBlake3 } from './blake3.ts';
+import { BodyHasher, crc32, crc32c, sha256, startHash } from './hash.ts';
 
 const ascending = Uint8Array.from({ length: 32 }, (_, at) => at);
 

@@ -1,11 +1,10 @@
 /**
- * The hash functions that name and check data. Blocks are named by BLAKE3 (10 GB/s per core). Chunks are checked by
- * CRC-32 (14 GB/s), headers and small records by CRC32C (RFC 3720 B.4). These three come from native packages.
+ * The hash functions that sign and check data. Chunks are checked by CRC-32 (14 GB/s), headers and small records by
+ * CRC32C (RFC 3720 B.4). These two come from a native package.
  */
 import { createHash, createHmac, type Hash, hash, timingSafeEqual } from 'node:crypto';
 import { createRequire } from 'node:module';
-import { totalBytes, writeHex } from '../bytes.ts';
-import type { Hasher } from './hasher.ts';
+import { totalBytes } from '../bytes.ts';
 
 export const digestBytes = 32;
 
@@ -40,32 +39,6 @@ function concatenateShort(pieces: readonly Uint8Array[]): Uint8Array | undefined
   return totalBytes(pieces) <= maxConcatenatedBytes ? Buffer.concat(pieces) : undefined;
 }
 
-/** An import would parse the loaders of these CommonJS packages a second time, to find their exports. */
-const require = createRequire(import.meta.url);
-
-type Blake3Hasher = { update(bytes: Uint8Array): void; digest(format: 'hex'): string; reset(): void };
-
-const { Blake3Hasher } = require('@napi-rs/blake-hash') as { Blake3Hasher: new () => Blake3Hasher };
-/** One hasher is enough for all callers of `blake3`, because the calls are synchronous. */
-const sharedBlake3 = new Blake3Hasher();
-
-/** A BLAKE3 digest of 32 bytes, as `b3sum` prints it. */
-export function blake3(pieces: readonly Uint8Array[]): Uint8Array {
-  sharedBlake3.reset();
-  for (const piece of pieces) sharedBlake3.update(piece);
-  return digestOf(sharedBlake3);
-}
-
-/** Like `blake3`, for content that arrives over time. */
-export function startBlake3(): Hasher {
-  const hasher = new Blake3Hasher();
-  return { update: (bytes) => hasher.update(bytes), digest: () => digestOf(hasher) };
-}
-
-function digestOf(hasher: Blake3Hasher): Uint8Array {
-  return writeHex(hasher.digest('hex'), new Uint8Array(digestBytes));
-}
-
 export function startHash(algorithm: 'sha256' | 'sha512' | 'md5' | 'sha1'): Hash {
   return createHash(algorithm);
 }
@@ -95,8 +68,19 @@ export class BodyHasher {
   }
 }
 
-/** `crc32` has the polynomial of zlib, gzip and IEEE 802.3, and `crc32c` that of Castagnoli. */
-export const { crc32, crc32c } = require('@node-rs/crc32') as { crc32: Crc; crc32c: Crc };
+let crcPackage: { readonly crc32: Crc; readonly crc32c: Crc } | undefined;
+
+/** The package is loaded at its first use, because a command that only signs requests should start quickly. */
+function crcs(): NonNullable<typeof crcPackage> {
+  crcPackage ??= createRequire(import.meta.url)('@node-rs/crc32') as NonNullable<typeof crcPackage>;
+  return crcPackage;
+}
+
+/** It has the polynomial of zlib, gzip and IEEE 802.3. */
+export const crc32: Crc = (bytes, previous) => crcs().crc32(bytes, previous);
+
+/** It has the polynomial of Castagnoli. */
+export const crc32c: Crc = (bytes, previous) => crcs().crc32c(bytes, previous);
 
 /** Compares two signatures in a time that does not depend on where they differ. */
 export function equalSignatures(left: Uint8Array, right: Uint8Array): boolean {

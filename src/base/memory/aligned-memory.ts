@@ -3,7 +3,7 @@
  * in memory as it will in the file. Here, a page is a unit of `directAlignBytes`, whatever size the kernel's pages
  * have.
  */
-import { libc, pageBytes } from '../os/libc.ts';
+import { findLibc, machinePageBytes } from '../os/libc.ts';
 import { MiB } from '../units.ts';
 
 /**
@@ -28,8 +28,9 @@ const huge = { buffers: new WeakSet<Uint8Array>(), count: 0 };
  * buffer gets huge pages, which the kernel provides and hands to a disk much faster. None extends beyond the buffer.
  */
 export function allocateAlignedShared(bytes: number): Uint8Array<SharedArrayBuffer> {
+  const libc = findLibc();
   const isHuge = libc !== undefined && bytes >= hugePageBytes && huge.count < maxHugeBuffers;
-  const unitBytes = isHuge ? hugePageBytes : pageBytes;
+  const unitBytes = isHuge ? hugePageBytes : machinePageBytes();
   const room = new Uint8Array(new SharedArrayBuffer(bytes + unitBytes));
   const offset = (libc?.addressOf(room) ?? 0) % unitBytes;
   const pages = new Uint8Array(room.buffer, (unitBytes - offset) % unitBytes, bytes);
@@ -47,6 +48,7 @@ export function allocateAlignedShared(bytes: number): Uint8Array<SharedArrayBuff
  * pages, because a slow client would otherwise hold a huge one for its few bytes.
  */
 export function discardEnd(pages: Uint8Array, keptBytes: number): void {
+  const libc = findLibc();
   const end = pages.subarray(keptBytes);
   if (huge.buffers.has(pages)) {
     libc?.allowHugePages(pages, false);
@@ -57,11 +59,12 @@ export function discardEnd(pages: Uint8Array, keptBytes: number): void {
 
 /** Call this before a buffer is used at its full size again after `discardEnd`. */
 export function restoreHugePages(pages: Uint8Array): void {
-  if (huge.buffers.has(pages)) libc?.allowHugePages(pages, true);
+  if (huge.buffers.has(pages)) findLibc()?.allowHugePages(pages, true);
 }
 
 /** Offset of the first byte in its unit of `directAlignBytes`; undefined if the address cannot be read. */
 export function pageOffsetOf(bytes: Uint8Array): number | undefined {
+  const libc = findLibc();
   if (libc === undefined) return undefined;
   return libc.addressOf(bytes) % directAlignBytes;
 }

@@ -14,7 +14,7 @@
 
 import { assert } from '../assert.ts';
 import { alignUp, copyInto, copyOf } from '../bytes.ts';
-import { libc, pageBytes as machinePageBytes } from '../os/libc.ts';
+import { findLibc, machinePageBytes } from '../os/libc.ts';
 import { allocateAlignedShared, directAlignBytes, discardEnd, restoreHugePages } from './aligned-memory.ts';
 
 /** Smaller buffers are ordinary memory, unless the caller asks for shared memory. */
@@ -81,7 +81,7 @@ export class BlockMemory {
   /** The lowest value of `#freeBytes` since the last trim. */
   #minFreeBytes = 0;
 
-  constructor({ budgetBytes, poisons = poisonsByDefault(), pageBytes = machinePageBytes }: BlockMemoryOptions) {
+  constructor({ budgetBytes, poisons = poisonsByDefault(), pageBytes = machinePageBytes() }: BlockMemoryOptions) {
     this.#pageBytes = pageBytes;
     this.#budgetBytes = budgetBytes;
     this.#poisons = poisons;
@@ -131,7 +131,7 @@ export class BlockMemory {
   /** Returns the pages after the first `bytes` of this view to the kernel. No holder may use them afterwards. */
   shrink(view: Uint8Array, bytes: number): void {
     const use = uses.get(view.buffer);
-    if (use === undefined || libc === undefined) return;
+    if (use === undefined || findLibc() === undefined) return;
     assert(use.holders > 0, 'only a buffer that is in use shrinks');
     const { extent } = use;
     const keptBytes = alignUp(view.byteOffset - extent.pages.byteOffset + bytes, this.#pageBytes);
@@ -184,6 +184,7 @@ export class BlockMemory {
 
   /** Without the C library, only the garbage collector can free shared memory. */
   #discard({ pages, ballast }: Allocation): void {
+    const libc = findLibc();
     if (libc === undefined) return;
     libc.discard(pages);
     restoreHugePages(pages);
@@ -268,7 +269,7 @@ function allocationBytes(bytes: number): number {
 function withBallast(pages: Allocation['pages']): Allocation {
   const ballast = Buffer.allocUnsafeSlow(pages.byteLength);
   // The allocator may have handed out pages that were used before.
-  libc?.discard(ballast);
+  findLibc()?.discard(ballast);
   return { pages, ballast };
 }
 
@@ -279,7 +280,7 @@ const borrowedBallast = new WeakMap<ArrayBufferLike, Uint8Array>();
  * stays resident until every thread has collected its views, so these need ballast too.
  */
 export function addBallast(message: unknown): void {
-  if (libc !== undefined || typeof message !== 'object' || message === null) return;
+  if (findLibc() !== undefined || typeof message !== 'object' || message === null) return;
   if (!(message instanceof Uint8Array)) {
     for (const part of message instanceof Map ? message.values() : Object.values(message)) addBallast(part);
   } else if (message.buffer instanceof SharedArrayBuffer && !borrowedBallast.has(message.buffer)) {

@@ -11,7 +11,7 @@ import type { CallOptions } from '../async/abort.ts';
 import { copyInto } from '../bytes.ts';
 import { give } from '../memory/block-memory.ts';
 import { descriptorOf } from '../node-internals/socket-handle.ts';
-import { libc } from '../os/libc.ts';
+import { findLibc } from '../os/libc.ts';
 import { isHeaderName, isHeaderValue } from './header-syntax.ts';
 
 export type BodyRequest = CallOptions & {
@@ -138,7 +138,7 @@ class Connection {
    */
   #acknowledge(): void {
     const fd = descriptorOf(this.#socket);
-    if (fd >= 0) libc?.acknowledge(fd);
+    if (fd >= 0) findLibc()?.acknowledge(fd);
   }
 
   /** Parses the headers once they are complete. Returns false if this reader cannot handle the response. */

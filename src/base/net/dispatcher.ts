@@ -47,7 +47,7 @@ const keepAliveInitialDelay = 10_000;
 const pieceBytes = 256 * KiB;
 
 /** undici's index also loads `fetch`, WebSocket, caches and mocks, which would double the time of a short command. */
-const load = createRequire(import.meta.url);
+const require = createRequire(import.meta.url);
 
 /**
  * Returns a dispatcher for any origin, without connecting. Use its `request` or `dispatch`, or pass it to undici's
@@ -69,14 +69,17 @@ export function openDispatcher(options: DispatcherOptions): Dispatcher {
   // An undefined `rejectUnauthorized` would replace Node's default, so unset fields are left out.
   const given = Object.fromEntries(Object.entries(tls).filter(([, value]) => value !== undefined));
   const connect = { ...given, keepAliveInitialDelay };
-  const [ByOrigin, Direct] = [loadClass<typeof Agent>('agent'), loadClass<typeof Pool>('pool')];
+  // undici's index would give all dispatchers these methods, such as `request`.
+  Object.assign(require('undici/lib/dispatcher/dispatcher.js').prototype, require('undici/lib/api/index.js'));
+  const ByOrigin: typeof Agent = require('undici/lib/dispatcher/agent.js');
+  const Direct: typeof Pool = require('undici/lib/dispatcher/pool.js');
   const pool = (origin: string | URL, more: object): Dispatcher =>
     acceptingContinue(new Direct(origin, { ...more, ...shared }));
   const factory = (origin: string | URL): Dispatcher => {
     if (socketPath !== undefined) return pool(origin, { socketPath });
     const proxy = proxyFor(new URL(origin), environment);
     if (proxy === undefined) return pool(origin, { connect });
-    const ThroughProxy = loadClass<typeof ProxyAgent>('proxy-agent');
+    const ThroughProxy: typeof ProxyAgent = require('undici/lib/dispatcher/proxy-agent.js');
     return new ThroughProxy({
       uri: proxy.href,
       requestTls: connect,
@@ -116,10 +119,4 @@ export async function* inSmallPieces(
 ): AsyncGenerator<Uint8Array> {
   for await (const piece of body)
     for (let at = 0; at < piece.byteLength; at += pieceBytes) yield piece.subarray(at, at + pieceBytes);
-}
-
-/** Loads a dispatcher with the methods that undici's index gives it, such as `request`. */
-function loadClass<Class>(name: 'agent' | 'pool' | 'proxy-agent'): Class {
-  Object.assign(load('undici/lib/dispatcher/dispatcher.js').prototype, load('undici/lib/api/index.js'));
-  return load(`undici/lib/dispatcher/${name}.js`);
 }

@@ -6,11 +6,13 @@
 import { createRequire } from 'node:module';
 import type { Dispatcher } from 'undici';
 
+const require = createRequire(import.meta.url);
+
 type Parser = { onHeadersComplete(status: number, isUpgrade: boolean, keepsAlive: boolean): number };
 
 /** Returns the pool, whose connections now skip status 100 like any other interim response. */
 export function acceptingContinue(pool: Dispatcher): Dispatcher {
-  const { kSocket, kParser } = createRequire(import.meta.url)('undici/lib/core/symbols.js');
+  const { kSocket, kParser } = require('undici/lib/core/symbols.js');
   return pool.on('connect', (_, targets) => {
     const parser: Parser = Reflect.get(targets.at(-1) as Dispatcher, kSocket)[kParser];
     const original = parser.onHeadersComplete.bind(parser);

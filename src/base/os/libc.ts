@@ -280,7 +280,20 @@ function optional<T>(find: () => T): T | undefined {
   }
 }
 
-export const libc: Libc | undefined = loadLibc();
+let loaded: { readonly libc: Libc | undefined } | undefined;
+
+/** Returns the C library, and loads it at the first call. Code that every command loads calls this when it needs to. */
+export function findLibc(): Libc | undefined {
+  loaded ??= { libc: loadLibc() };
+  return loaded.libc;
+}
+
+/** For the code of a server. The mark lets the bundle of the everyday commands leave out this call. */
+export const libc: Libc | undefined = /* @__PURE__ */ findLibc();
 
 /** The size of this machine's pages. Without the C library, no call depends on it. */
-export const pageBytes: number = libc?.pageBytes ?? 4096;
+export function machinePageBytes(): number {
+  return findLibc()?.pageBytes ?? 4096;
+}
+
+export const pageBytes: number = /* @__PURE__ */ machinePageBytes();

@@ -9,6 +9,7 @@ import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { isLoopback } from '../../base/net/loopback.ts';
 import { systemRandom } from '../../base/random.ts';
 import { readTextFile } from '../../base/text/text-file.ts';
+import { endpointOfStore } from '../../clients/admin/client.ts';
 import { configureS3, type S3Service } from '../../clients/s3/access/configure.ts';
 import type { S3ClientLimits, S3ClientOptions, S3Credentials } from '../../clients/s3/client.ts';
 import type { CommandContext, CommonCall } from '../../clients/terminal/command.ts';
@@ -202,7 +203,7 @@ export async function statusAt(
  * clients use rather than for this address. The address can be trusted, because the server itself reported it.
  */
 async function localStore(dir: string, context: CommandContext, options: CallOptions): Promise<Found> {
-  const { endpoint } = await context.connect(dir).status({}, options);
+  const endpoint = await endpointOfStore(dir, options);
   return { endpoint: reachable(endpoint), key: await keyOfStore(dir, context), trustsAnyCertificate: true };
 }
 

@@ -5,7 +5,7 @@ import { systemClock } from '../../base/clock.ts';
 import { CopysetError, fromWire, type WireError } from '../../base/errors.ts';
 import type { AdminService, Nothing } from '../../contracts/admin/contract.ts';
 import { type OperationName, operationNames, operations } from '../../contracts/admin/operations.ts';
-import { type Line, pathPrefix } from '../../contracts/admin/wire.ts';
+import { endpointHeader, type Line, pathPrefix } from '../../contracts/admin/wire.ts';
 import type { RemoteAdmin } from './remote-admin.ts';
 import { remoteTransport } from './remote-transport.ts';
 import { socketTransport } from './socket-transport.ts';
@@ -35,6 +35,20 @@ export function connectAdmin(target: string | RemoteAdmin): AdminClient {
     },
   ]);
   return Object.fromEntries(calls) as AdminClient;
+}
+
+/**
+ * Returns the S3 endpoint of the server of a data directory, and rejects like `status`. Only an edge or an earlier
+ * release is asked for its whole status, which takes dozens of reads and waits for other nodes.
+ */
+export async function endpointOfStore(directory: string, options: CallOptions = {}): Promise<string> {
+  const transport = socketTransport(directory);
+  try {
+    const { [endpointHeader]: endpoint } = await greet(transport, await findServer(transport, options), options);
+    return typeof endpoint === 'string' ? endpoint : (await connectAdmin(directory).status({}, options)).endpoint;
+  } catch (error) {
+    throw translate(error, { name: 'status' }, options);
+  }
 }
 
 type Body = Dispatcher.ResponseData['body'];
@@ -108,7 +122,7 @@ async function findServer(transport: Transport, call: CallOptions): Promise<stri
   const signal = anySignal(call.signal, found.signal);
   const ask = async (server: string, at: number) => {
     await systemClock.sleep(at * headStartMs, { signal });
-    (await transport.send(server, { method: 'OPTIONS', path: '/', body: '', signal })).body.destroy();
+    await greet(transport, server, { signal });
     return server;
   };
   try {
@@ -120,8 +134,15 @@ async function findServer(transport: Transport, call: CallOptions): Promise<stri
   }
 }
 
+/** Asks whether the server answers at all, and returns the headers of its answer. */
+async function greet(transport: Transport, server: string, { signal }: CallOptions) {
+  const { headers, body } = await transport.send(server, { method: 'OPTIONS', path: '/', body: '', signal });
+  body.destroy();
+  return headers;
+}
+
 /** A connection that breaks in the middle of a reply can also leave JSON that cannot be parsed. */
-function translate(error: unknown, { name }: Call, { signal }: CallOptions): unknown {
+function translate(error: unknown, { name }: Pick<Call, 'name'>, { signal }: CallOptions): unknown {
   if (signal?.aborted) return abortedError(signal);
   const { code = '', name: kind } = error as NodeJS.ErrnoException;
   const isCut = /^(ECONNRESET|EPIPE|ETIMEDOUT)$|^UND_ERR_/.test(code);

@@ -8,6 +8,8 @@ export type Output = {
   /** Whether the output consists of JSON lines instead of text and tables. */
   readonly lines: boolean;
   value(value: unknown, asText: () => string): void;
+  /** Works like `value` for each of them, but writes only once. */
+  values<Value>(values: readonly Value[], asText: (value: Value) => string): void;
   rows<Row>(rows: readonly Row[], columns: readonly Column<Row>[]): void;
   /** Prints one line on stderr, in place of the progress line. */
   note(text: string): void;
@@ -20,11 +22,14 @@ const clearLine = '\r\x1b[K';
 export function createOutput(terminal: Terminal, json: boolean): Output {
   const { out } = escapingTerminal(terminal);
   const lines = json || !terminal.outIsTerminal;
-  const line = (value: unknown) => out(`${JSON.stringify(value)}\n`);
+  const values: Output['values'] = (all, asText) => {
+    if (all.length > 0) out(all.map((value) => (lines ? `${JSON.stringify(value)}\n` : asText(value))).join(''));
+  };
   return {
     lines,
-    value: (value, asText) => (lines ? line(value) : out(asText())),
-    rows: (rows, columns) => (lines ? rows.forEach(line) : out(printTable(columns, rows))),
+    value: (value, asText) => values([value], () => asText()),
+    values,
+    rows: (rows, columns) => (lines ? values(rows, String) : out(printTable(columns, rows))),
     note: (text) => terminal.err(`${terminal.errIsTerminal ? clearLine : ''}${printLine(text)}\n`),
     progress: (text) => (terminal.errIsTerminal ? terminal.err(clearLine + printLine(text)) : undefined),
   };

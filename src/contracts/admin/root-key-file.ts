@@ -1,6 +1,6 @@
 /** The file with the root key in a data directory. The store writes it, and the commands sign in with it. */
 
-import { constants, readFile } from 'node:fs/promises';
+import { constants, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
 import { isAccessKeyId, isSecretKey } from '../s3/access-key-syntax.ts';
@@ -14,23 +14,24 @@ export type RootKey = { readonly accessKeyId: string; readonly secretAccessKey: 
 /** Reads the root key for a command. Any user who can read the data directory has full control of the store. */
 export async function keyOfDirectory(directory: string): Promise<RootKey | undefined> {
   const path = firstDevSiteOr(resolve(directory));
-  const own = await readKeyIn(path);
+  const own = readKeyIn(path);
   const site = devSiteOf(path);
   return own ?? (site === undefined ? undefined : readKeyIn(site));
 }
 
-async function readKeyIn(directory: string): Promise<RootKey | undefined> {
+/** An asynchronous call would start all threads of the pool, which a short command does not need. */
+function readKeyIn(directory: string): RootKey | undefined {
   const path = join(directory, rootKeyFileName);
-  const bytes = await readFile(path, { flag: constants.O_RDONLY | constants.O_NOFOLLOW }).catch(
-    (cause: NodeJS.ErrnoException) => {
-      if (cause.code === 'ENOENT' || cause.code === 'ENOTDIR') return undefined;
-      throw new CopysetError('disk.io', `open ${path}: ${cause.message}`, {
-        cause,
-        details: { errno: cause.code ?? '' },
-      });
-    },
-  );
-  return bytes && parseRootKey(bytes, path);
+  let bytes: Uint8Array;
+  try {
+    // Node accepts numeric flags here, but its types do not say so.
+    bytes = readFileSync(path, { flag: (constants.O_RDONLY | constants.O_NOFOLLOW) as never });
+  } catch (cause) {
+    const { code = '', message } = cause as NodeJS.ErrnoException;
+    if (code === 'ENOENT' || code === 'ENOTDIR') return undefined;
+    throw new CopysetError('disk.io', `open ${path}: ${message}`, { cause, details: { errno: code } });
+  }
+  return parseRootKey(bytes, path);
 }
 
 /** Returns undefined if the file is damaged. */

@@ -6,6 +6,8 @@ export type Line = { readonly value: unknown } | { readonly end: true } | { read
 export const socketName = 'admin.sock';
 export const pathPrefix = '/v1/';
 export const openApiPath = '/openapi.json';
+/** On the Unix socket, the answer to OPTIONS names the server's S3 endpoint in this header. */
+export const endpointHeader = 'x-copyset-endpoint';
 export const maxInputBytes = 64 * 1024;
 
 export function statusOf(error: unknown): number {

@@ -4,7 +4,8 @@
  */
 import { hex, writeHex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { blake3, digestBytes, sha256 } from '../../base/hash/hash.ts';
+import { blake3 } from '../../base/hash/blake3.ts';
+import { digestBytes, sha256 } from '../../base/hash/hash.ts';
 import type { Branded } from './ids.ts';
 
 export type BlockName = Branded<string, 'BlockName'>;

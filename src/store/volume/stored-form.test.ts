@@ -1,7 +1,8 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { concatBytes, equalBytes, hex, utf8 } from '../../base/bytes.ts';
-import { blake3, crc32c, sha256 } from '../../base/hash/hash.ts';
+import { blake3 } from '../../base/hash/blake3.ts';
+import { crc32c, sha256 } from '../../base/hash/hash.ts';
 import { seededRandom } from '../../base/random.ts';
 import { nameBlock } from '../../contracts/storage/block-name.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';

@@ -23,6 +23,7 @@ const locked = (await readJson<{ packages: LockedPackages }>(join(root, 'package
 /** These modules are started, not imported. */
 const programs = [
   'src/cli/main.js',
+  'src/cli/bundled.js',
   'src/cli/server/dev-site/node-main.js',
   'src/store/replica/layout-planner-main.js',
   'src/server/threads/thread-main.js',

@@ -12,13 +12,15 @@ import { runRequest } from '../../../base/teams/current-team.ts';
 import { TeamPlaces } from '../../../base/teams/team-places.ts';
 import { type Gate, operator } from '../../../contracts/admin/caller.ts';
 import { socketAddress } from '../../../contracts/admin/socket-address.ts';
-import { openApiPath, pathPrefix, socketName } from '../../../contracts/admin/wire.ts';
+import { endpointHeader, openApiPath, pathPrefix, socketName } from '../../../contracts/admin/wire.ts';
 import type { HandlerOptions, Server } from './handle.ts';
 
 export type AdminOptions = HandlerOptions & {
   /** The data directory. The caller must have locked it, so any socket in it is left over from an earlier process. */
   readonly directory: string;
   readonly listen: { readonly host: string; readonly port: number };
+  /** The URL of the S3 API, which commands ask for on the socket. */
+  readonly endpoint?: string;
   /** Decides about the calls on the TCP port. */
   readonly gate: Gate;
   readonly tls?: TlsOptions | undefined;
@@ -48,7 +50,7 @@ export type AdminServer = {
 };
 
 export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
-  const { directory, gate, tls } = options;
+  const { directory, endpoint, gate, tls } = options;
   const running = new TeamPlaces('admin calls', maxConnections);
   const adminApi = (own: Gate) =>
     lazyHandler(options, async () => (await import('./handle.ts')).handlerOf({ ...options, gate: own, running }));
@@ -60,10 +62,11 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   });
   const handler: Handler = (request, response) =>
     runRequest(() => (isForConsole(request) ? unsigned : signed)(request, response));
-  const local = await listenLocally(
-    directory,
-    adminApi(() => operator),
-  );
+  const ofOperator = adminApi(() => operator);
+  const local = await listenLocally(directory, (request, response) => {
+    if (request.method === 'OPTIONS' && endpoint !== undefined) response.setHeader(endpointHeader, endpoint);
+    return ofOperator(request, response);
+  });
   const remote = await listen(handler, options.listen, tls).catch(async (error: unknown) => {
     await local.close();
     throw error;

@@ -1,6 +1,6 @@
 import { systemClock } from '../../../base/clock.ts';
 import { counted } from '../../../base/text/counted.ts';
-import { exitCodes } from '../../../clients/terminal/command.ts';
+import { type Command, exitCodes } from '../../../clients/terminal/command.ts';
 import { describeCheckpointRules } from '../../../clients/terminal/describe-checkpoint-rules.ts';
 import { describeFleets } from '../../../clients/terminal/describe-fleet.ts';
 import { describeFront } from '../../../clients/terminal/describe-front.ts';
@@ -47,7 +47,7 @@ import { describeTeams } from './teams.ts';
 import { describeDeleted, describeKept } from './undo.ts';
 import { describeVerifications } from './verify-sites.ts';
 
-export const status = defineCommand({
+const status = defineCommand({
   name: 'status',
   text: 'say whether the data is safe, and what to do about each problem; --details shows volumes, journals and links',
   arguments: [],
@@ -281,7 +281,7 @@ function section(name: string, lines: readonly string[]): string[] {
   return lines.length === 0 ? [] : [`\n${name}:\n`, ...lines.map((line) => `  ${line}\n`)];
 }
 
-export const follow = defineCommand({
+const follow = defineCommand({
   name: 'follow',
   text: 'follow a running job until it ends',
   arguments: [{ name: 'job', text: 'id of the job, such as repair-1, from `copyset status`' }],
@@ -292,7 +292,7 @@ export const follow = defineCommand({
   },
 });
 
-export const scrub = defineCommand({
+const scrub = defineCommand({
   name: 'scrub',
   text: 'read and verify all copies and journals, and repair what is damaged',
   arguments: [],
@@ -306,3 +306,5 @@ export const scrub = defineCommand({
     );
   },
 });
+
+export const statusCommands: readonly Command[] = [status, scrub, follow];

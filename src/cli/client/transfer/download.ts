@@ -170,7 +170,7 @@ async function openPartial(place: Place, remote: RemoteFile, mode: number) {
 async function openIfAbandoned({ directory, partial }: Place, remote: RemoteFile): Promise<LocalFile | undefined> {
   await using opened = new AsyncDisposableStack();
   const file = opened.use(await directory.open(partial, 'r+').catch(() => undefined));
-  if (file === undefined || !(await isOnlyOpener(file))) return undefined;
+  if (file === undefined || !isOnlyOpener(file)) return undefined;
   const { size, nlink, uid } = await file.stat();
   const isOwn = nlink === 1n && Number(uid) === process.geteuid?.();
   // The earlier download may have published the file just before it closed it.

@@ -4,6 +4,7 @@
  */
 import type { BigIntStats } from 'node:fs';
 import { systemClock } from '../../../base/clock.ts';
+import { findLibc } from '../../../base/os/libc.ts';
 import type { Directory } from './directories.ts';
 import type { LocalFile } from './local-file.ts';
 
@@ -26,13 +27,10 @@ export async function reliableStamp(file: LocalFile, stats: BigIntStats, directo
   const ageMs = systemClock.wallMs() - Number(stats.ctimeMs);
   const isInTick = ageMs < (stats.ctimeNs % 1_000_000_000n === 0n ? tickMs.coarse : tickMs.fine);
   if (isInTick || !keepsStamps(directory, stats)) return undefined;
-  return ageMs >= writebackMs || (await isOnlyOpener(file)) ? stampOf(stats) : undefined;
+  return ageMs >= writebackMs || isOnlyOpener(file) ? stampOf(stats) : undefined;
 }
 
-let loading: Promise<typeof import('../../../base/os/libc.ts')> | undefined;
-
 /** Whether no other program has the file open or mapped; false if unknown. Most commands never load the library. */
-export async function isOnlyOpener({ fd }: LocalFile): Promise<boolean> {
-  loading ??= import('../../../base/os/libc.ts');
-  return (await loading).libc?.isOnlyOpener(fd) === true;
+export function isOnlyOpener({ fd }: LocalFile): boolean {
+  return findLibc()?.isOnlyOpener(fd) === true;
 }

@@ -10,6 +10,7 @@ import type { S3Response } from '../wire/response.ts';
 import { childrenOf, escapeXml, findText, requestDocument, textOf, type XmlNode } from '../wire/xml.ts';
 import { md5Pair } from './checksums.ts';
 import { unquoted } from './object-headers.ts';
+import { parseListing } from './parse-listing.ts';
 
 /** The size limit for a bucket setting. It must fit a lifecycle configuration, which can have 1,000 rules. */
 const maxSettingBytes = 2 ** 20;
@@ -103,13 +104,15 @@ async function* list(
 ): AsyncGenerator<S3ListPage> {
   for (let token: string | undefined, isFirst = true; isFirst || token !== undefined; isFirst = false) {
     throwIfAborted(options.signal);
-    const root = await sender.document({ method: 'GET', bucket, query: queryOf(query, token) }, options);
+    const root = await sender.document({ method: 'GET', bucket, query: queryOf(query, token) }, options, parseListing);
     // The page of some web server must not pass for an empty bucket.
     if (root.name !== 'ListBucketResult' && findText(root, 'IsTruncated') === undefined)
       throw new CopysetError('unsupported', `the response to a listing of ${bucket} is not from an S3 endpoint`);
     const text = textReader(root);
+    const decode = decoderOf(root);
+    const first = root.firstObjects.map((object) => ({ ...object, key: decode(object.key, 'Key') }));
     yield {
-      objects: childrenOf(root, 'Contents').map((node) => parseListedObject(node, text)),
+      objects: [...first, ...childrenOf(root, 'Contents').map((node) => parseListedObject(node, text))],
       commonPrefixes: childrenOf(root, 'CommonPrefixes').map((node) => text(node, 'Prefix')),
     };
     token = nextToken(root, token);
@@ -140,9 +143,15 @@ export type TextReader = (node: XmlNode, name: string) => string;
 
 /** Returns a function that reads an element's text, and percent-decodes it if the listing says that it is encoded. */
 export function textReader(root: XmlNode): TextReader {
-  if (findText(root, 'EncodingType') !== 'url') return textOf;
-  return (node, name) => {
-    const bytes = percentDecode(textOf(node, name));
+  const decode = decoderOf(root);
+  return (node, name) => decode(textOf(node, name), name);
+}
+
+function decoderOf(root: XmlNode): (text: string, name: string) => string {
+  const isEncoded = findText(root, 'EncodingType') === 'url';
+  return (encoded, name) => {
+    if (!isEncoded || /^[\w.~/-]*$/.test(encoded)) return encoded;
+    const bytes = percentDecode(encoded);
     const text = bytes && fromUtf8(bytes);
     if (text !== undefined) return text;
     throw new CopysetError('not_serving', `the endpoint returned a <${name}> that is not valid UTF-8`);

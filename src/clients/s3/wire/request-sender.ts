@@ -150,11 +150,15 @@ export class RequestSender {
    * Sends the request and returns its XML response. An `<Error>` document throws even if the status is 200, which can
    * happen with CopyObject and CompleteMultipartUpload.
    */
-  document(request: S3Request, options: CallOptions = {}): Promise<XmlNode> {
+  document<Root extends XmlNode = XmlNode>(
+    request: S3Request,
+    options: CallOptions = {},
+    parse?: (bytes: Uint8Array) => Root,
+  ): Promise<Root> {
     return this.send(
       request,
       async (response) => {
-        const root = await response.document();
+        const root = await response.document(parse);
         if (root.name === 'Error') throw this.#errorFrom(request, response, root);
         return root;
       },

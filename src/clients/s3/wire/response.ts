@@ -109,8 +109,8 @@ export class S3Response {
     }
   }
 
-  async document(): Promise<XmlNode> {
-    return parseXml(await this.bytes(this.#deps.transport.maxDocumentBytes));
+  async document<Root extends XmlNode = XmlNode>(parse = parseXml as (bytes: Uint8Array) => Root): Promise<Root> {
+    return parse(await this.bytes(this.#deps.transport.maxDocumentBytes));
   }
 
   async discard(): Promise<void> {

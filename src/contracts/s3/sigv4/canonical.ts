@@ -114,6 +114,7 @@ export function percentDecode(raw: string): Uint8Array | undefined {
 
 /** The UriEncode function of AWS: encodes everything but unreserved characters and, with `keepSlash`, `/`. */
 export function uriEncode(text: string, options: { readonly keepSlash: boolean }): string {
+  if ((options.keepSlash ? /^[\w.~/-]*$/ : /^[\w.~-]*$/).test(text)) return text;
   return normalise(Buffer.from(utf8(text)).toString('latin1').replaceAll('%', '%25'), options);
 }
 

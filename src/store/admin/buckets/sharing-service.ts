@@ -17,6 +17,7 @@ export function sharingService({ context }: Pick<Storage, 'context'>): SharingSe
       const { id } = (await findBucket(context.kv, bucket, options)).record;
       const distinct = new DistinctBytes();
       let [scanned, objects, bytes] = [0, 0, 0];
+      const whole = { ...options, from: 0, to: Number.MAX_SAFE_INTEGER, skipsRepeats: true };
       let lastKey: string | undefined;
       for await (const { record } of scanRecords(context.kv, measuredVersion, versionsIn(id, prefix), options)) {
         if (++scanned > countAtMost) break;
@@ -26,8 +27,8 @@ export function sharingService({ context }: Pick<Storage, 'context'>): SharingSe
         if (!isCurrent) continue;
         objects += 1;
         bytes += record.bytes;
-        const whole = { ...options, from: 0, to: Number.MAX_SAFE_INTEGER, skipsRepeats: true };
-        for await (const { ref } of walkWithCachedNodes(context, record, whole)) distinct.add(ref);
+        if (record.manifest === undefined) for (const ref of record.blocks) distinct.add(ref);
+        else for await (const { ref } of walkWithCachedNodes(context, record, whole)) distinct.add(ref);
       }
       // The blocks of an encrypted object are a little larger than the object.
       const distinctBytes = Math.min(bytes, distinct.total());

@@ -1,6 +1,6 @@
 /** A block that is being filled. Its memory may have another tenant's bytes, so nothing reads beyond `filledBytes`. */
 import { copyInto } from '../../../base/bytes.ts';
-import { startBlake3 } from '../../../base/hash/hash.ts';
+import { startBlake3 } from '../../../base/hash/blake3.ts';
 import type { Hasher } from '../../../base/hash/hasher.ts';
 import { nameBlock, nameOfDigest } from '../../../contracts/storage/block-name.ts';
 import { checksumTable, chunkBytes, tableBytesOf } from '../../volume/stored-form.ts';
