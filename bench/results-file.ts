@@ -12,6 +12,7 @@ export type ResultSection =
   | 'transfers'
   | `commands${'' | '-tls' | '-nodes'}`
   | `large-store-${string}`
+  | `features-${string}`
   | 'scaling'
   | 'scale'
   | 'scale-real'

@@ -7,6 +7,7 @@ import { root } from './process.ts';
 const benchmarks = {
   cluster: 'Measures how a site scales, and compares it with other clusters.',
   commands: 'Times the commands beside mc and s5cmd, and a data set for PyTorch beside boto3.',
+  features: 'Times all other features through each interface, with a small and a ten times larger input.',
   fleet: 'Measures how long many edges need to load one model.',
   'large-store': 'Compares the costs in a store of millions of objects with those in a small one.',
   migration: 'Measures the first start on a large store of an earlier release.',
