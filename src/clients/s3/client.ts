@@ -100,7 +100,7 @@ export type S3GetBytesOptions = S3VersionOptions & {
   readonly ifMatch?: string;
   readonly maxBytes: number;
   /** The pool from which the buffer for the data is taken. */
-  readonly memory?: BlockMemory | undefined;
+  readonly memory?: Pick<BlockMemory, 'take'> | undefined;
 };
 
 export type S3HeadOptions = S3VersionOptions & {

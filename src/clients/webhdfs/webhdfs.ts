@@ -73,7 +73,7 @@ export type HdfsWriteOptions = CallOptions & {
 
 export type HdfsReadOptions = CallOptions & {
   /** The pool from which the buffer for the data is taken. */
-  readonly memory?: BlockMemory | undefined;
+  readonly memory?: Pick<BlockMemory, 'take'> | undefined;
 };
 
 export type WebHdfs = {

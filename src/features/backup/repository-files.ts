@@ -11,9 +11,13 @@
  *   repository that cannot be reached rejects; it never looks empty.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { BlockMemory } from '../../base/memory/block-memory.ts';
 
 /** The bytes from `from` up to, but not including, `to`. */
 export type FileRange = { readonly from: number; readonly to: number };
+
+/** With `memory`, the result may be a buffer from its `take`, which the caller gives back. */
+export type GetOptions = CallOptions & { readonly memory?: Pick<BlockMemory, 'take'> | undefined };
 
 export type ListedFile = { readonly name: string; readonly bytes: number };
 
@@ -27,7 +31,7 @@ export type RepositoryFiles = {
   /** A file has at most about 160 MiB. The pieces must not change until the call settles. */
   put(name: string, pieces: readonly Uint8Array[], options: CallOptions): Promise<void>;
   /** Resolves with bytes that the caller owns, or undefined if the file is missing. A range is clipped to its end. */
-  get(name: string, range: FileRange | undefined, options: CallOptions): Promise<Uint8Array | undefined>;
+  get(name: string, range: FileRange | undefined, options: GetOptions): Promise<Uint8Array | undefined>;
   /**
    * Yields the files in the folder and its subfolders, with names that are relative to the folder. A folder that does
    * not exist is empty.

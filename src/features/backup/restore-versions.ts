@@ -4,6 +4,8 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { blockPageOffset } from '../../base/memory/aligned-memory.ts';
+import { giveAtEnd } from '../../base/memory/block-memory.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { heldBackReason, IncompleteFolders } from '../../contracts/checkpoints/last-files/incomplete-folders.ts';
 import { isLastFile } from '../../contracts/checkpoints/last-files/names.ts';
@@ -47,6 +49,12 @@ export class Restore {
   readonly #options: WorkOptions;
   readonly #call: CallOptions;
   readonly #memory = new Semaphore('blocks of a restore', maxHeldBytes, Number.POSITIVE_INFINITY);
+  /**
+   * New pages would cost more than reading and decrypting a block. At this offset, a volume need not copy it either.
+   */
+  readonly #buffers = {
+    take: (bytes: number) => this.#context.blockMemory.take(bytes, { leadBytes: blockPageOffset }),
+  };
 
   constructor(context: ObjectContext, reader: BlockReader, names: ReadonlyMap<BucketId, string>, options: WorkOptions) {
     this.#context = context;
@@ -155,7 +163,8 @@ export class Restore {
     let isWhole = true;
     const store = async (block: NeededBlock) => {
       using _ = await this.#reserveMemory(block.bytes);
-      const content = block.isManifest ? block.content : await this.#reader.read(block.name);
+      const content = block.isManifest ? block.content : await this.#reader.read(block.name, this.#buffers);
+      using _buffer = giveAtEnd(content === undefined ? [] : [content]);
       if (content === undefined || !hasName([content], block.name)) isWhole = false;
       else await session.writeSealed(sealNamed(block.name, [content], session.classId), this.#call);
       this.#advance(block.bytes);

@@ -6,10 +6,12 @@ import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
-import { dayMs } from '../../../src/base/units.ts';
+import { blockPageOffset, pageOffsetOf } from '../../../src/base/memory/aligned-memory.ts';
+import { dayMs, MiB } from '../../../src/base/units.ts';
 import { createSnapshot, renewBase } from '../../../src/features/backup/create-snapshot.ts';
 import { requireOwnSnapshots } from '../../../src/features/backup/prune.ts';
 import { readRecords } from '../../../src/features/backup/records.ts';
+import type { RepositoryFiles } from '../../../src/features/backup/repository-files.ts';
 import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import { Repositories } from '../../../src/features/backup/service/repositories.ts';
 import type { Progress } from '../../../src/features/backup/snapshot.ts';
@@ -285,4 +287,21 @@ test('the search for missing snapshots looks at each snapshot once', async () =>
   const view = { snapshots, own: snapshots, damaged: [], noted, isContested: false, record: { snapshot: ids.at(-1) } };
   expect(() => requireOwnSnapshots(backups.repository, view, { isScheduled: true })).toThrow('lacks 1 snapshot');
   expect(looks).toBe(snapshots.length);
+});
+
+test('a restore reads large blocks into reused memory, and gives back that of a damaged one, too', async () => {
+  const backups = await Backups.start();
+  await backups.storage.store.createBucket('large', { set: { blockBytes: MiB } });
+  for (const key of ['a', 'b', 'c']) await backups.put(key, 200_000, 'large');
+  const snapshot = await backups.backUp();
+  const offsets: number[] = [];
+  const get: RepositoryFiles['get'] = async (...args) => {
+    const bytes = await backups.files.get(...args);
+    if (bytes?.buffer instanceof SharedArrayBuffer && offsets.push(pageOffsetOf(bytes) ?? -1) === 1) bytes.fill(0);
+    return bytes;
+  };
+  const { report, storage } = await backups.restore(snapshot, {}, backups.open({ files: { ...backups.files, get } }));
+  expect(report).toMatchObject({ restored: 2, damagedVersions: 1 });
+  expect(offsets).toEqual(Array(3).fill(blockPageOffset));
+  expect(storage.context.blockMemory).toMatchObject({ usedBytes: 0, forgottenBytes: 0 });
 });

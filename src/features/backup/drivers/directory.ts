@@ -29,8 +29,9 @@ export function directoryFiles(disk: Disk): RepositoryFiles {
       if (file === undefined) return await requireRoot(options).then(() => undefined);
       try {
         const { from = 0, to = Number.POSITIVE_INFINITY } = range ?? {};
-        const bytes = Buffer.allocUnsafeSlow(Math.max(0, Math.min(to, await file.size(options)) - from));
-        return new Uint8Array(bytes.buffer, 0, await file.read(bytes, from, options));
+        const size = Math.max(0, Math.min(to, await file.size(options)) - from);
+        const bytes = options.memory?.take(size) ?? new Uint8Array(Buffer.allocUnsafeSlow(size).buffer);
+        return bytes.subarray(0, await file.read(bytes, from, options));
       } finally {
         await file.close();
       }

@@ -9,7 +9,7 @@ import { emptyBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { openHdfsLocation, parseHdfsLocation } from '../../../clients/webhdfs/location.ts';
 import type { WebHdfs } from '../../../clients/webhdfs/webhdfs.ts';
-import type { FileRange, ListedFile, RepositoryFiles } from '../repository-files.ts';
+import type { FileRange, GetOptions, ListedFile, RepositoryFiles } from '../repository-files.ts';
 import { folderOf, joined, unfinished } from './file-systems.ts';
 import { folderNames, namingErrors } from './remote.ts';
 
@@ -67,7 +67,7 @@ async function* list(client: WebHdfs, path: string, options: CallOptions): Async
 }
 
 /** HDFS rejects a range that begins after the end of the file, so the size is needed first. */
-async function read(client: WebHdfs, path: string, range: FileRange | undefined, options: CallOptions) {
+async function read(client: WebHdfs, path: string, range: FileRange | undefined, options: GetOptions) {
   const file = await client.stat(path, options);
   if (file === undefined) return undefined;
   const [from, to] = [range?.from ?? 0, Math.min(file.bytes, range?.to ?? file.bytes)];

@@ -16,6 +16,7 @@ import {
   decodeBlockName,
   encodeBlockName,
 } from '../../../contracts/storage/block-name.ts';
+import type { GetOptions } from '../repository-files.ts';
 import { type FileKey, tagBytes } from './seal.ts';
 
 const sizeBytes = 4;
@@ -75,7 +76,7 @@ export function openBlock(
 export type PackFile = {
   readonly key: FileKey;
   readonly bytes: number;
-  readonly read: (from: number, to: number, options: CallOptions) => Promise<Uint8Array>;
+  readonly read: (from: number, to: number, options: GetOptions) => Promise<Uint8Array>;
 };
 
 /** Resolves with undefined if that copy of the index is damaged. */

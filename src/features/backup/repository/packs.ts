@@ -10,7 +10,7 @@ import { BlockMemory, give } from '../../../base/memory/block-memory.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import { formerPackFile, formerPackOf } from '../../../store/migrations/backups.ts';
-import type { FileRange, RepositoryFiles } from '../repository-files.ts';
+import type { FileRange, GetOptions, RepositoryFiles } from '../repository-files.ts';
 import type { BlockIndex, Location, Pack } from './block-index.ts';
 import { openBlock, PackBuilder, type PackFile, type PackIndex, readIndex } from './pack.ts';
 import type { RetiredLists } from './retired-lists.ts';
@@ -164,7 +164,7 @@ export class Packs {
    * A bad sector or a lost block of HDFS costs only its own bytes. Rejects if the repository fails for other packs,
    * too.
    */
-  async #read(id: string, range: FileRange, options: CallOptions): Promise<Uint8Array> {
+  async #read(id: string, range: FileRange, options: GetOptions): Promise<Uint8Array> {
     const { files } = this.#deps;
     try {
       const bytes = await files.get(this.nameOf(id), range, options);
@@ -175,7 +175,7 @@ export class Packs {
       this.failing.add(id);
       this.#readable.delete(id);
       const [other] = this.#readable;
-      if (other !== undefined) await files.get(this.nameOf(other), { from: 0, to: 1 }, options);
+      if (other !== undefined) await files.get(this.nameOf(other), { from: 0, to: 1 }, { signal: options.signal });
       return emptyBytes;
     }
   }
@@ -226,24 +226,30 @@ export class BlockReader {
     this.#options = options;
   }
 
-  /** Resolves with undefined if no pack has an intact copy. Rejects if the whole repository fails. */
-  async read(name: BlockName): Promise<Uint8Array | undefined> {
+  /**
+   * Resolves with undefined if no pack has an intact copy. Rejects if the whole repository fails. A large block may be
+   * read into `memory`, and the caller then gives it back.
+   */
+  async read(name: BlockName, memory?: GetOptions['memory']): Promise<Uint8Array | undefined> {
     for (const location of this.#index.find(name)) {
-      const block = await this.readAt(location);
+      const block = await this.readAt(location, memory);
       if (block !== undefined) return block;
     }
     return undefined;
   }
 
   /** Resolves with undefined if this copy is damaged. */
-  readAt(location: Location): Promise<Uint8Array | undefined> {
-    return location.bytes > maxSmallBytes ? this.#readAlone(location) : this.#readInWindow(location);
+  readAt(location: Location, memory?: GetOptions['memory']): Promise<Uint8Array | undefined> {
+    return location.bytes > maxSmallBytes ? this.#readAlone(location, memory) : this.#readInWindow(location);
   }
 
-  async #readAlone(location: Location): Promise<Uint8Array | undefined> {
+  async #readAlone(location: Location, memory: GetOptions['memory']): Promise<Uint8Array | undefined> {
     const { pack, at, bytes } = location;
     const { key, read } = this.#packs.file(pack.id, pack.bytes);
-    return openBlock(key, location, await read(pack.start + at, pack.start + at + bytes, this.#options), true);
+    const sealed = await read(pack.start + at, pack.start + at + bytes, { ...this.#options, memory });
+    const block = openBlock(key, location, sealed, true);
+    if (block === undefined) give(sealed);
+    return block;
   }
 
   /** Windows overlap, so that each small block is completely in one. */
