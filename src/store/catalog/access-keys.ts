@@ -189,6 +189,10 @@ export function listAccessKeys(kv: Kv, options: CallOptions = {}): Promise<Acces
   return collectRecords(kv, accessKeyCodec, accessKeyRange, options);
 }
 
+export function listRoles(kv: Kv, options: CallOptions): Promise<AccessKeyRecord[]> {
+  return collectRecords(kv, accessKeyCodec, rangeOf('accessKey', utf8(rolePrefix)), options);
+}
+
 type KeyChange = Partial<
   Pick<AccessKeyRecord, 'policy' | 'encryptedSecret' | 'trust' | 'limits'> &
     Pick<AccessKeyRecord, 'isDisabled' | 'isDisabledHere' | 'enabledAtMs' | 'revokedAtMs' | 'wasNeverEnabled'>

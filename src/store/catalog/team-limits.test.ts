@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest';
+import { countingReads } from '../../../test/support/read-counter.ts';
 import { seededRandom } from '../../base/random.ts';
 import { withCommit } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
-import { addAccessKey, listAccessKeys } from './access-keys.ts';
-import { changeTeamLimits } from './team-limits.ts';
+import { addAccessKey, listAccessKeys, listRoles, roleId } from './access-keys.ts';
+import { changeTeamLimits, findOldestKey } from './team-limits.ts';
 
 async function teamWithKeys(count: number) {
   const kv = new MemoryKv({ random: seededRandom(1) });
@@ -36,4 +37,29 @@ test('the next change completes an interrupted one', async () => {
   await expect(changeTeamLimits(failing, 'lab', () => ({ requests: 5 }), {})).rejects.toThrow('stopped');
   await changeTeamLimits(kv, 'lab', (old) => old, {});
   expect(await stored()).toEqual(Array(3).fill({ requests: 5 }));
+});
+
+test('searches that arrive together share one scan, and a later one sees what was added since', async () => {
+  const { kv, costOf } = countingReads((await teamWithKeys(300)).kv);
+  const search = async (name: string) => (await findOldestKey(kv, name, {}))?.accessKeyId;
+  const names = ['lab', ...Array.from({ length: 63 }, (_, at) => `team-${at}`)];
+  const cost = await costOf(async () => expect((await Promise.all(names.map(search))).join('')).toBe('KEY0'));
+  expect(cost.entries).toBe(300);
+  const key = { name: 'team-1', encryptedSecret: new Uint8Array(), policy: '{}', createdAtMs: 0 };
+  await addAccessKey(kv, { ...key, accessKeyId: 'NEW' });
+  expect(await search('team-1')).toBe('NEW');
+});
+
+test('the list of roles reads no access key', async () => {
+  const { kv, costOf } = countingReads((await teamWithKeys(300)).kv);
+  const id = roleId('reader');
+  await addAccessKey(kv, {
+    accessKeyId: id,
+    name: id,
+    encryptedSecret: new Uint8Array(),
+    policy: '{}',
+    createdAtMs: 0,
+  });
+  const cost = await costOf(async () => expect(await listRoles(kv, {})).toMatchObject([{ accessKeyId: id }]));
+  expect(cost.entries).toBe(1);
 });

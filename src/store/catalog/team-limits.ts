@@ -12,11 +12,13 @@
  * If a change is interrupted, the next one completes it.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { shareNextCall } from '../../base/async/shared-call.ts';
+import { memoize } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { areSameLimits, type TeamLimits } from '../../base/teams/team.ts';
-import type { CommitResult, Kv } from '../kv/kv.ts';
+import type { CommitResult, Kv, Put } from '../kv/kv.ts';
 import { type AccessKeyRecord, accessKeyCodec, accessKeyRange } from './access-keys.ts';
-import { maxAttempts, type Stored, scanRecords, transact, unchanged } from './stored.ts';
+import { maxAttempts, type Stored, scanPages, transact, unchanged } from './stored.ts';
 
 type StoredKey = Stored<AccessKeyRecord>;
 type Limits = TeamLimits | undefined;
@@ -71,8 +73,23 @@ export async function changeTeamLimits(
 
 /** The oldest key comes first. */
 async function topmostKeys(kv: Kv, name: string, options: CallOptions): Promise<StoredKey[]> {
-  const keys: StoredKey[] = [];
-  for await (const stored of scanRecords(kv, accessKeyCodec, accessKeyRange, options))
-    if (stored.record.name === name && stored.record.parent === undefined) keys.push(stored);
+  const entries = (await scanOf(kv)(options)).get(name) ?? [];
+  const keys = entries.map(({ key, value }) => ({ key, value, record: accessKeyCodec.decode(value) }));
   return keys.sort((left, right) => left.record.createdAtMs - right.record.createdAtMs);
 }
+
+const nameDecoder = accessKeyCodec.only('name', 'parent');
+
+/** Keys are stored by their ids, so finding a team takes a scan. An import creates many at once, which share it. */
+const scanOf = memoize((kv: Kv) =>
+  shareNextCall(async (options) => {
+    const teams = new Map<string, Put[]>();
+    for await (const entries of scanPages(kv, accessKeyRange, options)) {
+      for (const entry of entries) {
+        const { name, parent } = nameDecoder.decode(entry.value);
+        if (parent === undefined) teams.getOrInsertComputed(name, () => []).push(entry);
+      }
+    }
+    return teams;
+  }),
+);

@@ -1,5 +1,6 @@
 /** Runs `copyset key import`: shows the plan, and creates the keys if the operator agrees. */
 
+import { eachBounded } from '../../../base/async/promises.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, printLine, printTable } from '../../../clients/terminal/print.ts';
@@ -30,20 +31,25 @@ function isNew({ result }: PlannedKey): boolean {
   return result === 'active' || result === 'disabled';
 }
 
+/** For a new key, the server reads the names of all others. Calls that arrive together share that work. */
+const inParallel = { atOnce: 64, maxBytes: 64, bytesOf: () => 1 };
+
 /** A disabled key is created as such, so an import that is interrupted leaves no key with too many rights. */
 async function createKeys(admin: AdminService, plan: readonly PlannedKey[]): Promise<PlannedKey[]> {
   const refusals = new Map<string, string>();
-  for (const { accessKeyId, secretAccessKey, name, policy, parent, result } of plan.filter(isNew)) {
-    if (parent !== undefined && refusals.has(parent)) {
-      refusals.set(accessKeyId, `its user ${parent} is refused`);
-      continue;
-    }
+  const create = async ({ accessKeyId, secretAccessKey, name, policy, parent, result }: PlannedKey) => {
+    if (parent !== undefined && refusals.has(parent))
+      return void refusals.set(accessKeyId, `its user ${parent} is refused`);
     const key = { accessKeyId, secretAccessKey, name, policy, enabled: result === 'active', ...(parent && { parent }) };
     await admin.createKey(key).catch((error: unknown) => {
       if (!isCopysetError(error, 'already_exists', 'request.invalid')) throw error;
       refusals.set(accessKeyId, error.message);
     });
-  }
+  };
+  const { users = [], accounts = [] } = Object.groupBy(plan.filter(isNew), ({ parent }) =>
+    parent === undefined ? 'users' : 'accounts',
+  );
+  for (const keys of [users, accounts]) await eachBounded(keys, inParallel, create);
   return plan.map((key) => {
     const refusal = refusals.get(key.accessKeyId);
     return refusal === undefined ? key : { ...key, result: 'refused', problems: [refusal] };

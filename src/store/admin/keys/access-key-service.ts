@@ -23,6 +23,7 @@ import {
   isRefused,
   isRoleId,
   listAccessKeys,
+  listRoles,
   roleName,
   switchKey,
 } from '../../catalog/access-keys.ts';
@@ -46,6 +47,8 @@ export function accessKeyService(deps: Dependencies): AccessKeyService {
   const { random, stamps } = storage.context;
   const kv = group.keyCatalog;
   const replacing = new Semaphore('replacements of the root key', 1, 10);
+  // In a group, all changes of keys are counted in one record, so concurrent commits would use up their attempts.
+  const adding = new Semaphore('new access keys', 1, Number.POSITIVE_INFINITY);
   const statusOf = (record: AccessKeyRecord): AccessKeyStatus => {
     const { accessKeyId, name, createdAtMs, policy, parent, limits } = record;
     const state = isRefused(record) ? 'disabled' : 'active';
@@ -69,7 +72,7 @@ export function accessKeyService(deps: Dependencies): AccessKeyService {
       const isDisabled = input.enabled === false || undefined;
       const state = { isDisabled, wasNeverEnabled: isDisabled };
       const record = { accessKeyId, name, createdAtMs, encryptedSecret, policy, parent, ...state };
-      const added = await addToTeam(kv, record, input, options);
+      const added = await addToTeam({ kv, adding }, record, input, options);
       await group.confirmKeys(options);
       return { ...statusOf(added), secretAccessKey };
     },
@@ -103,7 +106,7 @@ function givenKey({ accessKeyId, secretAccessKey }: NewAccessKey, root: AccessKe
 
 /** A role still trusts the id of a deleted key, and in MinIO any user can choose the id of a service account. */
 async function refuseTrustedId(kv: Kv, id: string, options: CallOptions): Promise<void> {
-  const role = (await listAccessKeys(kv, options)).find(({ trust }) => trust?.accessKeys.includes(id));
+  const role = (await listRoles(kv, options)).find(({ trust }) => trust?.accessKeys.includes(id));
   if (role === undefined) return;
   const advice = 'First remove that id with `copyset role set`';
   throw new CopysetError(
@@ -113,7 +116,12 @@ async function refuseTrustedId(kv: Kv, id: string, options: CallOptions): Promis
 }
 
 /** A key without a parent gets the limits of the other keys of its name. Resolves with the stored record. */
-async function addToTeam(kv: Kv, record: AccessKeyRecord, change: LimitChange, options: CallOptions) {
+async function addToTeam(
+  { kv, adding }: { readonly kv: Kv; readonly adding: Semaphore },
+  record: AccessKeyRecord,
+  change: LimitChange,
+  options: CallOptions,
+) {
   const { name, parent } = record;
   const oldest = parent === undefined ? await findOldestKey(kv, name, options) : undefined;
   const limits = changedLimits(oldest?.limits, change);
@@ -123,7 +131,7 @@ async function addToTeam(kv: Kv, record: AccessKeyRecord, change: LimitChange, o
     const advice = `Leave them out, choose another name, or first run \`${command}\``;
     throw new CopysetError('precondition_failed', `${problem}. ${advice}`);
   }
-  await addAccessKey(kv, { ...record, limits }, options);
+  await adding.use(1, () => addAccessKey(kv, { ...record, limits }, options), options);
   return parent === undefined ? { ...record, limits: await adoptTeamLimits(kv, record, options) } : record;
 }
 

@@ -16,7 +16,7 @@ import {
   findAccessKey,
   isRefused,
   isRoleId,
-  listAccessKeys,
+  listRoles,
   roleId,
   roleName,
   switchKey,
@@ -70,8 +70,7 @@ export function roleService(deps: Dependencies): RoleService {
       await group.confirmKeys(options);
       return statusOf(record);
     },
-    listRoles: async (_, options) =>
-      (await listAccessKeys(kv, options)).filter(({ accessKeyId }) => isRoleId(accessKeyId)).map(statusOf),
+    listRoles: async (_, options) => (await listRoles(kv, options)).map(statusOf),
     setRole: async ({ name, policy, enabled, endSessions, ...given }, options = {}) => {
       const accessKeyId = roleId(name);
       if (policy === undefined && endSessions !== true && Object.keys(given).length === 0)
