@@ -1,7 +1,10 @@
 import { expect, test } from 'vitest';
 import { jobStore, saveSteps } from '../../../test/features/checkpoints/support.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { countingReads } from '../../../test/support/read-counter.ts';
 import { checkpointsForRequest } from '../../api/s3/request-store.ts';
+import { seededRandom } from '../../base/random.ts';
+import { MemoryKv } from '../../store/kv/memory/memory-kv.ts';
 
 const run = 'run/';
 
@@ -41,4 +44,14 @@ test('every 100 checkpoints that are listed cost another request', async () => {
   );
   await checkpoints.listCheckpoints('runs', { prefix: '' });
   expect(charges).toEqual([1]);
+});
+
+test('a commit reads no more records in a long run than in a short one', async () => {
+  const { kv, costOf } = countingReads(new MemoryKv({ random: seededRandom(1) }));
+  const { store, services } = await startMemoryStorage({ volumes: 4, kv });
+  await store.createBucket('runs');
+  const entries: number[] = [];
+  for (let step = 0; step <= 50; step++)
+    entries.push((await costOf(() => saveSteps(jobStore(services), [step]))).entries);
+  expect(entries[50]).toBe(entries[5]);
 });

@@ -78,6 +78,8 @@ type Pair = { readonly listed?: CommittedFile; readonly file?: File; readonly is
 
 /** Older commits are ignored. */
 export const maxCommits = 10_000;
+/** Most searches end within this many commits, so a new commit costs no more in a long run than in a short one. */
+const newestCommits = 4;
 const maxNamedOthers = 3;
 
 type Caches = { readonly headers: Map<string, Header | 'unreadable'>; readonly comparisons: Map<string, Comparison> };
@@ -119,11 +121,11 @@ export class RunReader {
   }
 
   /** Yields the current versions in a folder, or the current version of one object. Folder markers are among them. */
-  async *files(path: string, decoder = withoutParts): AsyncGenerator<File> {
+  async *files(path: string, decoder = withoutParts, firstPageSize?: number): AsyncGenerator<File> {
     const { id } = this.bucket;
     const range = path === '' || path.endsWith('/') ? versionsIn(id, path) : versionsOf(id, path);
     let previousKey: string | undefined;
-    for await (const version of scanRecords(this.context.kv, decoder, range, this.call)) {
+    for await (const version of scanRecords(this.context.kv, decoder, { ...range, firstPageSize }, this.call)) {
       await this.step();
       if (version.record.key !== previousKey && !version.record.isDeleteMarker) yield version;
       previousKey = version.record.key;
@@ -134,7 +136,11 @@ export class RunReader {
   async *commits(): AsyncGenerator<Commit> {
     const names = new Set<string>();
     let count = 0;
-    for await (const { record, revision } of this.files(`${this.folder}${commitsFolder}`)) {
+    for await (const { record, revision } of this.files(
+      `${this.folder}${commitsFolder}`,
+      withoutParts,
+      newestCommits,
+    )) {
       const { key, etag, modifiedAtMs, stamp, site } = record;
       const place = parseCommitKey(key);
       if (place?.run !== this.folder) continue;

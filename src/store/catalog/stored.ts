@@ -78,14 +78,16 @@ export function restWhileEmpty(kv: Kv, range: KeyRange): Rest {
   return new Rest((call) => isEmptyRange(kv, range, call));
 }
 
+type ScannedRange = KeyRange & { readonly pageSize?: number; readonly firstPageSize?: number | undefined };
+
 /**
  * All records of a range, read in pages. Records that change during the scan may or may not appear. A caller that stops
- * after a few records passes their number as `pageSize`.
+ * after a few records passes their number as `pageSize`, or as `firstPageSize` if it sometimes reads them all.
  */
 export async function* scanRecords<R>(
   kv: Kv,
   codec: RecordDecoder<R>,
-  range: KeyRange & { readonly pageSize?: number },
+  range: ScannedRange,
   options: CallOptions = {},
 ): AsyncGenerator<Scanned<R>> {
   for await (const entries of scanPages(kv, range, options))
@@ -95,11 +97,11 @@ export async function* scanRecords<R>(
 /** Works like `scanRecords`, but yields the pages without decoding them. */
 export async function* scanPages(
   kv: Kv,
-  range: KeyRange & { readonly pageSize?: number },
+  range: ScannedRange,
   options: CallOptions = {},
 ): AsyncGenerator<readonly Entry[]> {
-  const limit = Math.min(range.pageSize ?? scanPageSize, scanPageSize);
-  for (let from = range.from; ;) {
+  const pageSize = Math.min(range.pageSize ?? scanPageSize, scanPageSize);
+  for (let from = range.from, limit = range.firstPageSize ?? pageSize; ; limit = pageSize) {
     const { entries, more } = await kv.range({ from, to: range.to, limit }, options);
     yield entries;
     if (!more) return;
