@@ -40,7 +40,10 @@ export async function startHub(host: Host<HubSettings>, store: ObjectStore): Pro
 }
 
 /** The upstream is not asked, so that its outage cannot delay the start. */
-async function startMirror({ options, stack, log, audit, metrics, storage }: Host<HubSettings>, store: ObjectStore) {
+async function startMirror(
+  { options, stack, log, audit, metrics, storage, cluster }: Host<HubSettings>,
+  store: ObjectStore,
+) {
   const {
     hubUpstream: url,
     hubTokenFile,
@@ -68,6 +71,7 @@ async function startMirror({ options, stack, log, audit, metrics, storage }: Hos
     token,
     tokenNamespaces,
     settings: { bucket, repositories, refreshMs },
+    isSingleServer: cluster === undefined,
     ...services,
   });
   return stack.adopt(mirror, () => mirror.stop());

@@ -37,6 +37,17 @@ beforeEach(() => {
   relay.requests.length = 0;
 });
 
+test('a single server fetches a small file once and without a lock, whose token a large one has', async () => {
+  const commit = await upstream.add('acme/locks', { 'small.txt': large, 'w.bin': weights });
+  const texts = await Promise.all([1, 2, 3].map(() => reader.text('acme/locks/resolve/main/small.txt')));
+  expect(texts.filter((text) => text === large)).toHaveLength(3);
+  expect(relay.requests.filter(({ path }) => path.endsWith('small.txt'))).toHaveLength(1);
+  await reader.text('acme/locks/resolve/main/w.bin');
+  const tokenOf = async (path: string) =>
+    (await s3.headObject({ Bucket, Key: `models/acme/locks/${commit}/${path}` })).Metadata?.['hub-fetch'];
+  expect([await tokenOf('small.txt'), await tokenOf('w.bin')]).toEqual([undefined, expect.stringMatching(/^\d+$/)]);
+});
+
 test('a fetch outlives its client and a broken connection, and a deleted file is fetched again', async () => {
   const commit = await upstream.add('acme/again', { 'w.bin': weights, empty: '' });
   const Key = `models/acme/again/${commit}/w.bin`;

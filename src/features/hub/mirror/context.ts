@@ -17,6 +17,8 @@ export type MirrorContext = {
   readonly audit: AuditLog;
   /** Rejects with `disk.full` if a fetch would take the space that is kept for uploads. */
   readonly requireFreeSpace: (options: CallOptions) => Promise<void>;
+  /** Whether the store is a single server, so that no other process can fetch. */
+  readonly isSingleServer: boolean;
   /** Names this process as the holder of a lock. */
   readonly holder: string;
   /**

@@ -5,6 +5,9 @@
  * 2. The fetch takes a lock of the bucket, and then stores the file (store-file.ts).
  * 3. If another node has the lock, the fetch watches that node's parts instead, and reports them to its own requests.
  * 4. If the lock ends before the file is stored, the fetch takes over, and continues after the last stored byte.
+ *
+ * A single server takes no lock for a small file, which has no parts. Locks are granted and released one after the
+ * other, with a commit each, and that would take longer than the fetch.
  */
 import { type CallOptions, LinkedAbort } from '../../../base/async/abort.ts';
 import { hex, utf8 } from '../../../base/bytes.ts';
@@ -120,8 +123,12 @@ export class Fetches {
   }
 
   async #obtain(task: Task): Promise<void> {
-    const { bucket, fetch, file, lockName } = task;
+    const { bucket, fetch, file, lockName, cause } = task;
     const { store, name, options } = bucket;
+    if (this.#context.isSingleServer && file.size <= maxSmallBytes) {
+      const storing = { ...task, ...this.#hooksOf(task), fence: undefined, isHeadStart: false };
+      return await this.#small.use(cause, () => storeFile(this.#context, bucket, storing), options);
+    }
     for (let lostLocks = 0; !(await isStored(bucket, task));) {
       const locks = await store.listLocks(name, { prefix: lockName, after: '', limit: 2 }, options);
       if (locks.some((lock) => lock.name !== lockName)) {
@@ -154,21 +161,14 @@ export class Fetches {
 
   /** Stores the file, unless another node holds its lock or this one loses it. */
   async #lead(task: Task, isHeadStart: boolean): Promise<Result> {
-    const { bucket, fetch, lockName, cause } = task;
+    const { bucket, lockName } = task;
     const fence = await this.#lock(bucket, lockName, lockTtlMs);
     if (fence === undefined) return 'held';
     using held = new LinkedAbort(bucket.options.signal);
     const renewing = this.#renew(bucket, fence, held);
-    const hooks = {
-      confirmPlace: () => this.#revisions.confirmPlace(bucket, task, cause),
-      onProgress: (progress: Progress) => fetch.report(progress),
-      onMismatch: async () => {
-        await this.#lock(bucket, `${lockName}/refused`, refusedMs);
-        await noteMismatch(bucket, task).catch(throwIfBug);
-      },
-    };
+    const storing = { ...task, ...this.#hooksOf(task), fence, isHeadStart };
     try {
-      await storeFile(this.#context, bucket.withSignal(held.signal), { ...task, ...hooks, fence, isHeadStart });
+      await storeFile(this.#context, bucket.withSignal(held.signal), storing);
       return isHeadStart ? 'started' : 'stored';
     } catch (error) {
       if (isCopysetError(held.signal.reason ?? error, 'precondition_failed')) return 'lost';
@@ -180,6 +180,18 @@ export class Fetches {
       // If this fails, the lock expires.
       await bucket.store.releaseLock({ ...fence, bucket: bucket.name }, { signal: limit.signal }).catch(throwIfBug);
     }
+  }
+
+  #hooksOf(task: Task) {
+    const { bucket, fetch, lockName, cause } = task;
+    return {
+      confirmPlace: () => this.#revisions.confirmPlace(bucket, task, cause),
+      onProgress: (progress: Progress) => fetch.report(progress),
+      onMismatch: async () => {
+        await this.#lock(bucket, `${lockName}/refused`, refusedMs);
+        await noteMismatch(bucket, task).catch(throwIfBug);
+      },
+    };
   }
 
   async #lock({ store, name: bucket, options }: HubBucket, name: string, ttlMs: number): Promise<Fence | undefined> {

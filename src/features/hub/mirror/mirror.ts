@@ -24,6 +24,7 @@ type MirrorOptions = UpstreamOptions & {
   readonly store: ObjectStore;
   readonly log: Log;
   readonly audit: MirrorContext['audit'];
+  readonly isSingleServer?: boolean;
   readonly requireFreeSpace: MirrorContext['requireFreeSpace'];
 };
 
@@ -39,7 +40,7 @@ export class Mirror {
   readonly #stopping = new AbortController();
 
   constructor(options: MirrorOptions) {
-    const { settings, clock, random, audit, requireFreeSpace } = options;
+    const { settings, clock, random, audit, requireFreeSpace, isSingleServer = false } = options;
     this.settings = settings;
     this.#options = options;
     const localNamespaces = new LocalNamespaces(clock);
@@ -53,6 +54,7 @@ export class Mirror {
       random,
       audit,
       holder,
+      isSingleServer,
       requireFreeSpace,
       localNamespaces,
       upstream: this.#upstream,

@@ -1,4 +1,4 @@
-/** Stores one file of a mirror, while its lock is held. Only a file whose hash matches becomes an object. */
+/** Stores one file of a mirror. Only a file whose hash matches becomes an object. */
 
 import { memoize } from '../../../base/collections/memoize.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
@@ -37,7 +37,8 @@ const maxSearchedCommits = 16;
 const downloadRetries = { maxAttempts: 4, firstPauseMs: 500, maxPauseMs: 2000 };
 
 type Storing = MirroredFile & {
-  readonly fence: Fence;
+  /** Only a small file may be stored without a lock. */
+  readonly fence: Fence | undefined;
   /** If set, the fetch of a large file stops as soon as some bytes are stored. */
   readonly isHeadStart: boolean;
   /** Is called before the upstream is asked for the file. */
@@ -72,11 +73,11 @@ export async function storeFile(context: MirrorContext, bucket: HubBucket, task:
 }
 
 function headersOf({ file, fence }: Storing): ObjectHeaders {
-  return { metadata: { [hashMetadata]: hashOf(file), [fetchMetadata]: String(fence.token) } };
+  return { metadata: { [hashMetadata]: hashOf(file), ...(fence && { [fetchMetadata]: String(fence.token) }) } };
 }
 
 function writeOptions({ options }: HubBucket, { fence }: Storing) {
-  return { ...options, condition: { fence }, isInternal: true };
+  return { ...options, condition: fence && { fence }, isInternal: true };
 }
 
 const filesByHash = memoize((commit: Commit) => Map.groupBy(commit.files, hashOf));
@@ -96,7 +97,7 @@ async function copyEqualFile(bucket: HubBucket, task: Storing): Promise<boolean>
       const condition = (info: Parameters<typeof holdsFile>[0]) => {
         if (!holdsFile(info, file)) throw new CopysetError('conflict', `${info.key} has changed during a copy`);
       };
-      const writing = { ...options, headers: headersOf(task), condition: { fence } };
+      const writing = { ...options, headers: headersOf(task), condition: fence && { fence } };
       const from = { bucket: name, key: keyOf(source), condition };
       if (await orMissing(store.copy(from, { bucket: name, key: keyOf(task) }, writing))) return true;
     }
