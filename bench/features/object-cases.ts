@@ -193,7 +193,7 @@ export const storage: Group = {
       cases: [
         command('scrub'),
         admin('scrub', { deep: true }),
-        page('Storage', '/storage', (tab) => tab.getByRole('main').locator('tbody td')),
+        page('Storage', '/storage', (tab) => tab.getByRole('button', { name: 'Actions for volume' })),
         command('object lost'),
         admin('lostObjects', {}),
         command('catalog verify'),

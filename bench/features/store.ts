@@ -122,7 +122,7 @@ export class Store implements AsyncDisposable {
     const browser = this.stack.use(await launchChromium());
     const origin = (await this.admin.status()).admin as string;
     const context = await browser.newContext({ baseURL: origin, reducedMotion: 'reduce' });
-    context.setDefaultTimeout(maxWaitMs);
+    context.setDefaultTimeout(maxWaitMs / 2);
     const { accessKeyId, secretAccessKey } = this.ready;
     const headers = { origin, 'sec-fetch-site': 'same-origin' };
     const data = { accessKeyId, secretAccessKey };

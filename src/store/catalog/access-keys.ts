@@ -189,7 +189,7 @@ export function listAccessKeys(kv: Kv, options: CallOptions = {}): Promise<Acces
   return collectRecords(kv, accessKeyCodec, accessKeyRange, options);
 }
 
-export function listRoles(kv: Kv, options: CallOptions): Promise<AccessKeyRecord[]> {
+export function listRoles(kv: Kv, options: CallOptions = {}): Promise<AccessKeyRecord[]> {
   return collectRecords(kv, accessKeyCodec, rangeOf('accessKey', utf8(rolePrefix)), options);
 }
 

@@ -132,6 +132,8 @@ async function addToTeam(
     throw new CopysetError('precondition_failed', `${problem}. ${advice}`);
   }
   await adding.use(1, () => addAccessKey(kv, { ...record, limits }, options), options);
+  // The keys that are waiting go first, so that the next search for their teams serves them all.
+  await adding.use(1, async () => undefined, options);
   return parent === undefined ? { ...record, limits: await adoptTeamLimits(kv, record, options) } : record;
 }
 
