@@ -39,7 +39,7 @@ export async function runBundled(args) {
  * Evaluates the chunks that the command needs, with the code that V8 has compiled in an earlier run of it. Node's own
  * compile cache cannot do that, because it is written before any function has run.
  */
-function load({ id, chunks, body }, word) {
+function load({ id, entry, chunks, body }, word) {
   const folder = isWritable(compileCache) ? compileCache : cacheOfUser();
   const path = folder && `${folder}/${word}.code`;
   const code = (path && attempt(() => readCode(path, id))) || new Map();
@@ -61,7 +61,7 @@ function load({ id, chunks, body }, word) {
     for (const [name, { script }] of loaded) code.set(name, script.createCachedData());
     attempt(() => writeCode(path, id, code));
   });
-  return require('./entry');
+  return require(entry);
 }
 
 /** The file has a digest, a line with the names and positions of the chunks, and their code. */
@@ -111,10 +111,10 @@ export function stampOf(path) {
 function readIfCurrent(path) {
   if (!builtin('fs').existsSync(path)) return undefined;
   return attempt(() => {
-    const [{ id, chunks, stamps }, body] = splitFirstLine(builtin('fs').readFileSync(path));
-    const isWhole = Object.values(chunks).at(-1)[1] === body.length;
+    const [{ stamps, ...head }, body] = splitFirstLine(builtin('fs').readFileSync(path));
+    const isWhole = Object.values(head.chunks).at(-1)[1] === body.length;
     return isWhole && stamps.every(([file, text]) => stampOf(root + file).text === text)
-      ? { id, chunks, body }
+      ? { ...head, body }
       : undefined;
   });
 }

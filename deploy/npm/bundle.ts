@@ -64,7 +64,12 @@ export async function bundleCommands(folder: string, kind: 'clone' | 'package', 
     body += inAscii(`(function (exports, require, __root) {${compilingLate(chunk.code)}\n})\n`);
     chunks[`./${chunk.fileName}`] = [from, body.length];
   }
-  const head = { id: hash('sha1', body), chunks, stamps: kind === 'clone' ? [...stamps] : [] };
+  const head = {
+    id: hash('sha1', body),
+    entry: `./${output[0].fileName}`,
+    chunks,
+    stamps: kind === 'clone' ? [...stamps] : [],
+  };
   mkdirSync(dirname(target), { recursive: true });
   replaceFile(target, `${inAscii(JSON.stringify(head))}\n${body}`);
 }

@@ -78,9 +78,13 @@ function variables(): NodeJS.ProcessEnv {
 test('`ls` runs in the first process, without native packages and without the slow modules of Node', async () => {
   const { out, report } = await copyset('ls', variables());
   expect(out).toContain('"name":"models"');
-  expect(report).toMatchObject({ required: [], poolThreads: '128', flags: expect.arrayContaining(['--no-turbo-fast-api-calls']) });
+  expect(report).toMatchObject({
+    required: [],
+    poolThreads: '128',
+    flags: expect.arrayContaining(['--no-turbo-fast-api-calls']),
+  });
   const slow =
-    /^NativeModule (?:tls|http2|zlib|sqlite|child_process|fs\/promises|worker_threads|internal\/deps\/(?:amaro|undici).*)$/;
+    /^NativeModule (?:tls|http2|zlib|sqlite|child_process|fs\/promises|worker_threads|.*(?:amaro|undici).*)$/;
   expect(report?.moduleLoadList).toContain('NativeModule http');
   expect(report?.moduleLoadList.filter((name) => slow.test(name))).toEqual([]);
 });

@@ -5,6 +5,7 @@
 import { createHash, createHmac, type Hash, hash, timingSafeEqual } from 'node:crypto';
 import { createRequire } from 'node:module';
 import { totalBytes } from '../bytes.ts';
+import { lazy } from '../collections/memoize.ts';
 
 export const digestBytes = 32;
 
@@ -68,13 +69,8 @@ export class BodyHasher {
   }
 }
 
-let crcPackage: { readonly crc32: Crc; readonly crc32c: Crc } | undefined;
-
 /** The package is loaded at its first use, because a command that only signs requests should start quickly. */
-function crcs(): NonNullable<typeof crcPackage> {
-  crcPackage ??= createRequire(import.meta.url)('@node-rs/crc32') as NonNullable<typeof crcPackage>;
-  return crcPackage;
-}
+const crcs = lazy(() => createRequire(import.meta.url)('@node-rs/crc32') as { crc32: Crc; crc32c: Crc });
 
 /** It has the polynomial of zlib, gzip and IEEE 802.3. */
 export const crc32: Crc = (bytes, previous) => crcs().crc32(bytes, previous);

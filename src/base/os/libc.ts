@@ -6,6 +6,7 @@
 import { openSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { constants } from 'node:os';
+import { lazy } from '../collections/memoize.ts';
 
 export type Libc = {
   /** The size of a page of memory and of the page cache (getpagesize(2)). Kernels for arm64 use 4, 16 or 64 KiB. */
@@ -280,13 +281,8 @@ function optional<T>(find: () => T): T | undefined {
   }
 }
 
-let loaded: { readonly libc: Libc | undefined } | undefined;
-
 /** Returns the C library, and loads it at the first call. Code that every command loads calls this when it needs to. */
-export function findLibc(): Libc | undefined {
-  loaded ??= { libc: loadLibc() };
-  return loaded.libc;
-}
+export const findLibc: () => Libc | undefined = lazy(loadLibc);
 
 /** For the code of a server. The mark lets the bundle of the everyday commands leave out this call. */
 export const libc: Libc | undefined = /* @__PURE__ */ findLibc();

@@ -164,7 +164,12 @@ async function findEndpoint(
   if (given === undefined) return await (isRemote ? remoteStore : localStore)(dir, context, limit);
   const access = environmentAccess(context.terminal, given);
   if (isRemote) return { endpoint: given, ...access };
-  const mayChooseNode = origins.endpoint !== '--endpoint' && countDevNodes(dir) > 0;
+  if (countDevNodes(dir) === 0) {
+    const own = given.startsWith('https:') ? await endpointOfStore(dir, limit).catch(throwIfBug) : undefined;
+    const isOwn = own !== undefined && URL.canParse(given) && isSameEndpoint(own, given);
+    return { endpoint: given, ...access, trustsAnyCertificate: isOwn };
+  }
+  const mayChooseNode = origins.endpoint !== '--endpoint';
   const status = mayChooseNode || given.startsWith('https:') ? await statusAt(given, dir, context, limit) : undefined;
   const endpoint = mayChooseNode && status !== undefined ? endpointThatIsUp(given, status) : given;
   return { endpoint, ...access, trustsAnyCertificate: status !== undefined };

@@ -11,8 +11,14 @@ import { parseXml, type XmlNode } from '../wire/xml.ts';
 export type Listing = XmlNode & { readonly firstObjects: readonly S3ListedObject[] };
 
 /** An entry as Copyset, Amazon and MinIO write it, if its key is percent-encoded or has only plain characters. */
-const usualEntry =
-  /<Contents><Key>([\w.~/*%+-]+)<\/Key><LastModified>([\w.:-]+)<\/LastModified><ETag>(?:&quot;|&#34;|")([\w-]+)(?:&quot;|&#34;|")<\/ETag>(?:<ChecksumAlgorithm>\w+<\/ChecksumAlgorithm>)?(?:<ChecksumType>\w+<\/ChecksumType>)?<Size>(\d+)<\/Size>(?:<Owner><ID>\w*<\/ID><DisplayName>\w*<\/DisplayName><\/Owner>)?<StorageClass>\w+<\/StorageClass><\/Contents>/y;
+const partsOfEntry = [
+  /<Contents><Key>([\w.~/*%+-]+)<\/Key><LastModified>([\w.:-]+)<\/LastModified>/,
+  /<ETag>(?:&quot;|&#34;|")([\w-]+)(?:&quot;|&#34;|")<\/ETag>/,
+  /(?:<ChecksumAlgorithm>\w+<\/ChecksumAlgorithm>)?(?:<ChecksumType>\w+<\/ChecksumType>)?<Size>(\d+)<\/Size>/,
+  /(?:<Owner><ID>\w*<\/ID><DisplayName>\w*<\/DisplayName><\/Owner>)?<StorageClass>\w+<\/StorageClass><\/Contents>/,
+];
+// Harmless pattern: It is tried at one position, and each repetition ends at a character that it cannot match.
+const usualEntry = new RegExp(partsOfEntry.map(({ source }) => source).join(''), 'y');
 
 const standIn = 'UsualEntries';
 
