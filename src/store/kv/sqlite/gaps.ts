@@ -29,7 +29,9 @@ export class Gaps {
 
   /** Call this before a search can see the new key. Only the part above it is kept, because keys tend to ascend. */
   noteInsert(key: Uint8Array): void {
-    this.#gaps = this.#gaps.map((gap) => (contains(gap, key) ? { after: key, before: gap.before } : gap));
+    // The key is copied, because its owner may reuse the memory after the commit.
+    const narrowed = ({ before }: Gap) => ({ after: new Uint8Array(key), before });
+    this.#gaps = this.#gaps.map((gap) => (contains(gap, key) ? narrowed(gap) : gap));
   }
 
   clear(): void {
