@@ -56,8 +56,9 @@ export function resultsIn({ status, body }: { readonly status: number; readonly 
     const member = members?.[at];
     if (member === undefined) return result;
     const content = Buffer.from(member.bytes);
-    if (result.status < 300 && member.name.slice(member.name.indexOf('/') + 1) === result.key)
-      return { ...result, content };
+    const hasNumber = result.key.endsWith('/') && content.byteLength > 0;
+    const isNamed = hasNumber ? member.name === `_objects/${at}` : member.name.replace(/^[^/]*\//, '') === result.key;
+    if (result.status < 300 && isNamed) return { ...result, content };
     if (member.name === `_errors/${at}.json` && String(content) === JSON.stringify(result)) return result;
     throw new Error(`member ${member.name} does not match its result`);
   });

@@ -8,6 +8,7 @@ import { hex, totalBytes } from '../../../base/bytes.ts';
 import { type TarMember, tarMembers } from '../../../base/streams/tar.ts';
 import { MiB } from '../../../base/units.ts';
 import { maxArchiveBytes, maxBatchEntries, paxHeaderPrefix } from '../../../contracts/s3/batch.ts';
+import { maxKeyBytes } from '../../../contracts/s3/names.ts';
 import { type Payload, readDocument } from '../body.ts';
 import { s3Error } from '../errors.ts';
 import { type HeaderFields, headerText } from '../request.ts';
@@ -130,6 +131,9 @@ function* collecting(members: Iterable<TarMember>, naming: Naming): Computation<
       );
     }
     const key = naming(member);
+    // The index repeats each key, and JSON takes up to six bytes for a character. It must fit the archive's memory.
+    if (key !== undefined && Buffer.byteLength(key) > maxKeyBytes)
+      throw s3Error('KeyTooLongError', `The key ${key.slice(0, 100)}... is longer than ${maxKeyBytes} bytes`);
     if (key !== undefined && entries.push({ key, content, headers: pax && headersIn(pax) }) > maxBatchEntries)
       throw tooManyEntries();
     yield;

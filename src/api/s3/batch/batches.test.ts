@@ -1,7 +1,7 @@
 /** What is special about batches. test/api/s3/batches/ compares their entries with single requests. */
 import { execFileSync } from 'node:child_process';
 import { createHash, randomBytes } from 'node:crypto';
-import { linkSync, mkdirSync, mkdtempDisposableSync, symlinkSync, writeFileSync } from 'node:fs';
+import { linkSync, mkdirSync, mkdtempDisposableSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync, zstdCompressSync } from 'node:zlib';
@@ -40,6 +40,18 @@ describe('a download', () => {
     expect(execFileSync('sh', ['-c', unpack], { input: reply.body, cwd: folder.path }).toString()).toBe(
       'a{"key":"missing","status":404,"code":"NoSuchKey","message":"The key does not exist"}',
     );
+  });
+
+  test('has no content that tar would take for further members', async () => {
+    await using s3 = await startTestS3Api();
+    const content = archiveOf([{ key: 'outside', content: 'x' }]).toString('utf8', 0, 1024);
+    await s3.put('/bucket/full/', content);
+    await s3.put('/bucket/empty/', '');
+    const reply = await s3.ask(batch('get', ['full/', 'empty/']));
+    using folder = mkdtempDisposableSync(join(tmpdir(), 'copyset-batch-'));
+    execFileSync('tar', ['-xf', '-'], { input: reply.body, cwd: folder.path });
+    expect(readdirSync(folder.path).sort()).toEqual(['_index.json', '_objects', 'bucket']);
+    expect(brief(reply)).toEqual([content, '']);
   });
 
   test('marks an object whose data is lost, and goes on', async () => {
@@ -210,6 +222,7 @@ describe('an upload', () => {
     ['is a link', () => tarOf((folder) => linkSync(join(folder, 'a'), join(folder, 'b')))],
     ['a pipe', () => tarOf((folder) => execFileSync('mkfifo', [join(folder, 'b')]))],
     ['has a twice', () => batch('put', ['a', 'b', 'a']).body],
+    ['longer than 1024 bytes', () => batch('put', ['a', 'x'.repeat(1025)]).body],
     ['cut off', () => batch('put', ['a', 'b']).body.subarray(0, 1600)],
     ['cut off', () => gzipSync(good.subarray(0, 1024))],
     ['data follows its end', () => Buffer.concat([good, good])],
@@ -231,6 +244,13 @@ describe('an upload', () => {
     expect(errorCode(await s3.ask({ ...request, headers: [['x-amz-checksum-crc32', 'AAAAAA==']] }))).toBe('BadDigest');
     const large = await s3.ask({ ...request, body: '', headers: [['content-length', String(maxArchiveBytes + 1)]] });
     expect([errorCode(large), await s3.keys()]).toEqual(['EntityTooLarge', []]);
+  });
+
+  test('gets a short index, however long the text is that its errors quote', async () => {
+    await using s3 = await startTestS3Api();
+    const reply = await s3.ask(batch('put', [{ key: 'a', headers: { ['\x01'.repeat(60_000)]: '' } }]));
+    expect(brief(reply)).toEqual(['InvalidArgument']);
+    expect(reply.body.byteLength).toBeLessThan(maxArchiveBytes / 1000);
   });
 
   test('of the largest size fits into the least memory, also twice at once', async () => {

@@ -140,11 +140,14 @@ class Archive {
 
   #arrange(answers: readonly Answer<Reply>[]): Member[] {
     let to = 0;
-    return answers.map((answer) => {
+    return answers.map((answer, at) => {
       const [from, size] = [to, contentOf(answer)?.bytes];
       if (size === undefined) return { answer, header: tarEnd, from, to, isRead: false };
       const modifiedAtMs = Date.parse(answer.reply?.headers['last-modified'] ?? '');
-      const header = tarHeader({ name: `${this.#call.target.bucket}/${answer.key}`, size, modifiedAtMs });
+      // GNU tar would take this file for a folder, and unpack its content as further members, with any names.
+      const isMisread = answer.key.endsWith('/') && size > 0;
+      const name = isMisread ? `_objects/${this.#index.count + at}` : `${this.#call.target.bucket}/${answer.key}`;
+      const header = tarHeader({ name, size, modifiedAtMs });
       const plan = answer.reply && this.#runner.planOf?.(answer.reply);
       if (plan === undefined && size <= maxSmallBytes) to += header.byteLength + size + tarPadding(size);
       return { answer, header, from, to, plan, isRead: false };

@@ -5,10 +5,13 @@ import { toFailure } from '../errors.ts';
 import type { Reply } from '../operation.ts';
 import type { Answer } from './contract.ts';
 
+/** A message may quote a header of any length, which a compressed archive can repeat for each entry at no cost. */
+const maxMessageLength = 1536;
+
 export function resultJson({ key, reply, error }: Answer<Reply>): string {
   if (reply === undefined) {
     const { status, code, message } = toFailure(error);
-    return JSON.stringify({ key, status, code, message });
+    return JSON.stringify({ key, status, code, message: message.slice(0, maxMessageLength) });
   }
   const { status, headers, body, entryHeaders } = reply;
   // The type of a document that is left out would be mistaken for that of the object.
