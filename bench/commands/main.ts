@@ -194,7 +194,8 @@ async function main(given: Options): Promise<void> {
   const bare = () => time({ program: [process.execPath], environment: {} }, ['-e', '0']).then(({ seconds }) => seconds);
   const about = [
     `\`node -e 0\` takes ${formatFixed(median(await Array.fromAsync({ length: 5 }, bare)), 3)} s`,
-    `${formatWhole(sizes.files)} files of ${sizes.minBytes / 1000}-${sizes.maxBytes / 1000} KB and one of ${sizes.largeBytes / MiB} MiB`,
+    `${formatWhole(sizes.files)} files of ${sizes.minBytes / 1000}-${sizes.maxBytes / 1000} KB`,
+    `one of ${sizes.largeBytes / MiB} MiB`,
     `rounds: ${repeats}`,
     `MinIO ${programs.minio.version}, s5cmd ${s5cmdVersion}`,
     machine(),

@@ -98,7 +98,7 @@ export async function openSource(path: string, directories = new Directories()):
     if (stats.isFile())
       return new SourceFile(file, resolve(path), stats, {
         directory,
-        stamp: await reliableStamp(file, stats, directory),
+        stamp: reliableStamp(file, stats, directory),
       });
     const problem = stats.isDirectory() ? 'a directory; use -r' : 'not a regular file';
     throw new CopysetError('request.invalid', `${path} is ${problem}`);

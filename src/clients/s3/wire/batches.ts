@@ -54,7 +54,7 @@ async function readResults(kind: BatchKind, entries: readonly Entry[], response:
     const index = kind === 'get' ? members[entries.length]?.bytes : body;
     const { count, objects } = JSON.parse(new TextDecoder().decode(index)) as BatchIndex;
     if (count !== entries.length || entries.some(({ key }, at) => objects[at]?.key !== key))
-      throw new Error('the index has other entries');
+      throw new CopysetError('not_serving', 'the index has other entries');
     return objects.map((result, at) => ({ ...result, content: members[at]?.bytes }));
   } catch (cause) {
     throw new CopysetError('not_serving', 'the endpoint returned an incomplete answer to a batch', { cause });

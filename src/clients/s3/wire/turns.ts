@@ -18,7 +18,8 @@ export class Turns {
   async run<T>(request: () => Promise<T>, options: CallOptions): Promise<T> {
     const earlier = this.#lastOutage;
     using _ = await this.#turns.acquire(1, options);
-    if (this.#lastOutage !== earlier) throw this.#lastOutage;
+    const outage = this.#lastOutage;
+    if (outage !== undefined && outage !== earlier) throw outage;
     try {
       return await request();
     } catch (error) {
