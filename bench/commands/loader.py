@@ -37,7 +37,7 @@ class Boto3Dataset(Dataset):
 def main(kind: str, url: str, samples: int, workers: int) -> None:
     bucket, _, prefix = url.removeprefix("s3://").partition("/")
     pages = boto3.client("s3").get_paginator("list_objects_v2").paginate(Bucket=bucket, Prefix=prefix)
-    md5s = {each["Key"]: each["ETag"].strip('"') for page in pages for each in page["Contents"]}
+    md5s = {each["Key"]: each["ETag"].strip('"') for page in pages for each in page.get("Contents", [])}
     dataset = copyset.torch.Dataset(url) if kind == "copyset" else Boto3Dataset(bucket, list(md5s))
 
     # A first pass with one sample for each worker starts the workers, and opens their connections.

@@ -108,6 +108,7 @@ async function runRound(
   writeFiles(local, options.chosen.isDisjointFrom(new Set(['up-large', 'cat'])) ? { ...sizes, largeBytes: 0 } : sizes);
   const samples: Samples = {};
   const note = (row: string, tool: string, value: number) => {
+    console.error(`${name}: ${row}, ${tool}: ${value.toFixed(2)}`);
     samples[row] = { ...samples[row], [tool]: value };
   };
   const roundOf = (tool: Tool): Round => ({

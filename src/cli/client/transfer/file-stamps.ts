@@ -23,7 +23,7 @@ export function keepsStamps(directory: Directory, { dev }: BigIntStats): boolean
 }
 
 /** Returns the stamp of an open file, or undefined if a change from now on might not show in it. */
-export async function reliableStamp(file: LocalFile, stats: BigIntStats, directory: Directory) {
+export function reliableStamp(file: LocalFile, stats: BigIntStats, directory: Directory): string | undefined {
   const ageMs = systemClock.wallMs() - Number(stats.ctimeMs);
   const isInTick = ageMs < (stats.ctimeNs % 1_000_000_000n === 0n ? tickMs.coarse : tickMs.fine);
   if (isInTick || !keepsStamps(directory, stats)) return undefined;
