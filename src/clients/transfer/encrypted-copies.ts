@@ -1,14 +1,19 @@
 /** Keeps the copy of an encrypted object from being stored as plain text in another service. */
+import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { S3Client, S3Encryption, S3Path } from '../s3/client.ts';
 import { isDenied, unlessDenied } from './denied.ts';
 
 const advice = 'let the target encrypt objects, or accept that with --plain-text';
+/** So many copies may become plain text for a moment. A command has up to a thousand small ones ready at once. */
+const maxTrials = 8;
+const maxWaiting = 2 ** 14;
 
 export class EncryptedCopies {
   readonly #client: S3Client;
   /** Some services ignore the request to encrypt, which only a stored object reveals. */
   #service: 'unknown' | 'encrypts' | 'ignores' = 'unknown';
+  readonly #trials = new Semaphore('first encrypted copies', maxTrials, maxWaiting);
 
   constructor(client: S3Client) {
     this.#client = client;
@@ -19,6 +24,8 @@ export class EncryptedCopies {
    * the target, or nothing if the bucket has a default. Rejects if the target does not encrypt the copy.
    */
   async write<T>(path: S3Path, write: (encryptedAs: S3Encryption) => Promise<T>): Promise<T> {
+    using trial = this.#service === 'unknown' ? await this.#trials.acquire() : undefined;
+    if (this.#service === 'encrypts') trial?.release();
     if (this.#service === 'ignores') throw ignored();
     const asked = (await this.#hasDefault(path.bucket)) ? {} : { encryption: 'AES256' };
     const written = await write(asked).catch((cause: unknown) => {

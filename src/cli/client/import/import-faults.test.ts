@@ -138,6 +138,16 @@ test.each(['has no key', 'ignores the request'])('a target that %s gets no plain
   expect(await target.objects()).toEqual({ secret: 'secret' });
 });
 
+test('a target that ignores the request to encrypt sees only a few of many small objects', async () => {
+  for (let at = 0; at < 30; at++)
+    await source.client.put(source.object(`secret-${at}`), Buffer.from('secret'), { encryption: 'AES256' });
+  target.proxy.changeHeaders = () => ({ 'x-amz-server-side-encryption': [] });
+  expect((await runImport(...everything)).code).toBe(3);
+  const written = target.proxy.asked.filter(({ method, target }) => method === 'PUT' && target.includes('secret-'));
+  expect(written.length).toBeLessThanOrEqual(8);
+  expect(await target.objects()).toEqual({});
+});
+
 test('a policy for everybody that the source restricts makes nothing public', async () => {
   const Statement = [{ Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::bucket/*' }];
   await source.client.putBucketSetting('bucket', 'policy', JSON.stringify({ Statement }));
