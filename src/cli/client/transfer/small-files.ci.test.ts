@@ -6,9 +6,13 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { CommandSandbox } from '../../../../test/support/command-sandbox.ts';
-import { isBatch } from '../../../../test/support/unruly-proxy.ts';
+import { testKey } from '../../../../test/support/s3-api.ts';
+import { isBatch, type Unruly } from '../../../../test/support/unruly-proxy.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
+import { systemClock } from '../../../base/clock.ts';
 import { libc } from '../../../base/os/libc.ts';
+import { seededRandom } from '../../../base/random.ts';
+import { openS3Client } from '../../../clients/s3/open-s3-client.ts';
 import { fileSystemOf } from './file-systems.ts';
 
 let box: CommandSandbox;
@@ -64,7 +68,7 @@ test('a denied entry fails alone, holds back its last file, and is not moved', a
   expect((await box.files())['from/part-1/100']).toBe(denied);
 });
 
-test.each(['cut', 'lose', 'throttle'] as const)('a batch is repeated after the trouble "%s"', async (trouble) => {
+test.each(['cut', 'lose', 'throttle'] as const)('entries are repeated after the trouble "%s"', async (trouble) => {
   const seen = new Map<string, number>();
   // The first request of each kind only asks whether there are batches.
   box.proxy.decide = (asked) =>
@@ -75,6 +79,34 @@ test.each(['cut', 'lose', 'throttle'] as const)('a batch is repeated after the t
   expect(await run('sync', box.path('from'), box.url('one'))).toMatchObject({ code: 0, copied: 50 });
   expect(await run('sync', box.url('one'), box.path('to'))).toMatchObject({ code: 0, copied: 50 });
   expect(await box.files()).toEqual({ ...filesOf('from', 50), ...filesOf('to', 50) });
+});
+
+/** Lets every batch with entries fail. The first request of each kind only asks whether there are batches. */
+function spoilBatches(trouble: Unruly): void {
+  const seen = new Set<string>();
+  box.proxy.decide = (asked) => {
+    const isFirst = !seen.has(asked.target);
+    seen.add(asked.target);
+    return isBatch(asked) && !isFirst ? trouble : undefined;
+  };
+}
+
+test('files arrive one by one if their batch always breaks, as at an edge that cannot read one of them', async () => {
+  await box.putObjects(filesOf('from', 30));
+  spoilBatches('cut');
+  expect(await run('sync', box.url('from'), box.path('to'))).toMatchObject({ code: 0, copied: 30 });
+  expect(await box.files()).toEqual(filesOf('to', 30));
+});
+
+test('a client waits in vain for only one batch', async () => {
+  const connection = { endpoint: box.proxy.endpoint, credentials: testKey, usesBatches: true };
+  const limits = { stallTimeoutMs: 500 };
+  const client = openS3Client({ ...connection, limits, clock: systemClock, random: seededRandom(1) });
+  using _ = { [Symbol.dispose]: () => client.close() };
+  await box.putObjects({ a: 'a' });
+  spoilBatches('hang');
+  for (const _ of [1, 2]) await Promise.all(Array.from({ length: 5 }, () => client.head(box.object('a'))));
+  expect(box.proxy.asked.filter(isBatch).length).toBeLessThanOrEqual(2);
 });
 
 test('a command ends with one error if the store vanishes while hundreds of files wait', async () => {

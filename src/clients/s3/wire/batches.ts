@@ -5,8 +5,8 @@ import { packTar, readTar } from '../../../base/streams/tar.ts';
 import { MiB } from '../../../base/units.ts';
 import { type BatchEntry, type BatchIndex, type BatchResult, paxHeaderPrefix } from '../../../contracts/s3/batch.ts';
 import { BatchQueue } from './batch-queue.ts';
-import type { RequestSender, S3Request } from './request-sender.ts';
-import { isTransient, type S3Response } from './response.ts';
+import type { RequestSender } from './request-sender.ts';
+import type { S3Response } from './response.ts';
 
 export type BatchKind = 'get' | 'head' | 'put' | 'copy';
 type WithContent = { readonly content?: Uint8Array | undefined };
@@ -19,22 +19,28 @@ const maxResponseBytes = 32 * MiB;
 /** The status of a batch of writes of which some have failed. */
 const partlyFailed = 422;
 
-/** Returns the queue for one kind of request to one bucket. */
+/**
+ * Returns the queue for one kind of request to one bucket. A batch is never repeated, because its failure may be due to
+ * one entry, to its size, or to a node that is not upgraded yet. Single requests then find out which entries fail.
+ */
 export function openBatches(sender: RequestSender, kind: BatchKind, bucket: string): BatchQueue<Entry, Result> {
-  const send = (entries: readonly Entry[], more?: Pick<S3Request, 'isTrial'>) => {
+  // Under a team's low limits or on a slow network, each further batch would wait for the timeout too.
+  let isTooSlow = false;
+  const send = async (entries: readonly Entry[]) => {
     const query = { [`copyset-${kind}`]: '' };
     const request = { method: 'POST', bucket, query, body: bodyOf(kind, entries), accepts: partlyFailed } as const;
-    return sender.send({ ...request, ...more }, (response) => readResults(kind, entries, response));
+    try {
+      return await sender.send({ ...request, isTrial: true }, (response) => readResults(kind, entries, response));
+    } catch (error) {
+      isTooSlow ||= isCopysetError(error, 'timeout');
+      throwIfBug(error);
+      return undefined;
+    }
   };
-  // No answer to an empty batch matters, because single requests report the same problems.
-  const isSupported = once(() => send([], { isTrial: true }).catch(throwIfBug));
+  const probe = once(() => send([]));
   return new BatchQueue(async (entries) => {
-    if (entries.length < minEntries || (await isSupported()) === undefined) return undefined;
-    return await send(entries).catch((error: unknown) => {
-      // A refusal may concern only one entry, or come from a node that is not upgraded yet.
-      if (isCopysetError(error) && error.details.status !== undefined && !isTransient(error)) return undefined;
-      throw error;
-    });
+    if (isTooSlow || entries.length < minEntries || (await probe()) === undefined) return undefined;
+    return await send(entries);
   });
 }
 
