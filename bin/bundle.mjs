@@ -84,8 +84,10 @@ function readCode(path, id) {
   return new Map(spans.map(([name, from, to]) => [name, rest.subarray(from, to)]));
 }
 
+/** Machines of different kinds may share a home folder. Node's own cache keeps their code apart in the same way. */
 function digestOf(id, content) {
-  return builtin('crypto').createHash('sha1').update(id).update(content).digest();
+  const origin = `${id} ${process.version} ${process.arch}`;
+  return builtin('crypto').createHash('sha1').update(origin).update(content).digest();
 }
 
 function splitFirstLine(bytes) {
@@ -93,12 +95,17 @@ function splitFirstLine(bytes) {
   return [JSON.parse(bytes.toString('latin1', 0, end)), bytes.subarray(end + 1)];
 }
 
-/** With `sudo`, the variables may name another user's folder, whose code must not run. */
+/** The variables may name another user's folder, as with `sudo`, or one such as /tmp. Others' code must not run. */
 function cacheOfUser() {
   const { XDG_CACHE_HOME, HOME } = process.env;
-  const isOwn = attempt(() => builtin('fs').statSync(XDG_CACHE_HOME || HOME).uid === process.geteuid());
+  const { lstatSync, mkdirSync, statSync } = builtin('fs');
   const folder = `${XDG_CACHE_HOME || `${HOME}/.cache`}/copyset`;
-  return isOwn && isWritable(folder) ? folder : undefined;
+  const isPrivate = ({ uid, mode }) => uid === process.geteuid() && (mode & 0o022) === 0;
+  return attempt(() => {
+    if (statSync(XDG_CACHE_HOME || HOME).uid !== process.geteuid()) return undefined;
+    mkdirSync(folder, { recursive: true, mode: 0o700 });
+    return isPrivate(lstatSync(folder)) && isWritable(folder) ? folder : undefined;
+  });
 }
 
 /** The text changes with every write to the file, because no program can set its time of change. */

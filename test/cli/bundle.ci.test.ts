@@ -1,11 +1,13 @@
 /** Runs the everyday commands from their bundle, in a copy of the sources that the tests may change. */
 import { execFile } from 'node:child_process';
 import {
+  chmod,
   cp,
   mkdir,
   mkdtemp,
   readdir,
   readFile,
+  rename,
   rm,
   stat,
   symlink,
@@ -115,6 +117,32 @@ test('compiled code is used again, and replaced if it is damaged', async () => {
   await writeFile(cached('du.code'), damaged);
   expect((await copyset('du', variables())).out).toContain('"where":"s3://models/"');
   expect((await readFile(cached('du.code'))).equals(damaged)).toBe(false);
+});
+
+test('the compiled code of another kind of machine is replaced', async () => {
+  const preload = encodeURIComponent("Object.defineProperty(process, 'arch', { value: 'other' })");
+  const env = { NODE_OPTIONS: `--import=data:text/javascript,${preload}` };
+  await copyset('wait --help', env);
+  const { ino } = await stat(cached('wait.code'));
+  await copyset('wait --help', { NODE_OPTIONS: env.NODE_OPTIONS.replace('other', 'third') });
+  expect((await stat(cached('wait.code'))).ino).not.toBe(ino);
+});
+
+test("a read-only installation keeps compiled code in the user's folder, unless others may write to that", async () => {
+  // A file in the place of the folder stops root, too.
+  await using undo = new AsyncDisposableStack();
+  const [folder, aside] = [join(clone, 'node_modules/.cache'), join(clone, 'aside')];
+  await cp(cached('commands.bundle'), join(clone, 'bin/commands.bundle'));
+  undo.defer(() => rm(join(clone, 'bin/commands.bundle')));
+  await rename(folder, aside);
+  await writeFile(folder, '');
+  undo.defer(() => rm(folder).then(() => rename(aside, folder)));
+
+  const own = join(clone, '.cache/copyset');
+  await copyset('ls --help', { HOME: clone });
+  await chmod(own, 0o777);
+  expect((await copyset('du --help', { HOME: clone })).report).toBeDefined();
+  expect(await readdir(own)).toEqual(['ls.code']);
 });
 
 test('a bundle that is cut off is built again', async () => {
