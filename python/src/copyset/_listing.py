@@ -1,6 +1,7 @@
 """Lists objects, and tells data from the objects that only describe a folder."""
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from urllib.parse import unquote_plus
 from xml.etree import ElementTree
 
@@ -10,6 +11,7 @@ from ._errors import ConfigurationError
 
 # Spark, DCP and others read no commits, and take these files to mean that their folder is whole.
 LAST_NAMES = [".metadata", "meta.pt", "commit_success.txt", "_SUCCESS"]
+_NEEDS_V2 = "it must be an S3 store with ListObjectsV2"
 
 
 def is_folder_marker(key: str, size: int) -> bool:
@@ -31,15 +33,24 @@ def list_objects(
     query = {"list-type": "2", "prefix": prefix, "encoding-type": "url"}
     while True:
         body = patiently(lambda: connection.send("GET", bucket, query=query, headers=headers).body, timeout)
-        try:
-            page = ElementTree.fromstring(body)
-        except ElementTree.ParseError as cause:
-            raise ConfigurationError(f"the endpoint sent no listing for s3://{bucket}; is it an S3 store?") from cause
-        namespace = page.tag.removesuffix("ListBucketResult")
+        page, namespace = _parse_page(body, bucket)
         is_encoded = page.findtext(f"{namespace}EncodingType") == "url"
         for each in page.iterfind(f"{namespace}Contents"):
             key = each.findtext(f"{namespace}Key", "")
             yield unquote_plus(key) if is_encoded else key, int(each.findtext(f"{namespace}Size", ""))
         if page.findtext(f"{namespace}IsTruncated") != "true":
             return
-        query["continuation-token"] = page.findtext(f"{namespace}NextContinuationToken", "")
+        token = page.findtext(f"{namespace}NextContinuationToken")
+        if not token or token == query.get("continuation-token"):
+            raise ConfigurationError(f"the endpoint cannot continue the listing of s3://{bucket}; {_NEEDS_V2}")
+        query["continuation-token"] = token
+
+
+def _parse_page(body: bytes, bucket: str) -> tuple[ElementTree.Element, str]:
+    """Returns the root and the prefix of its names. Another document must not pass for an empty folder."""
+    with suppress(ElementTree.ParseError):
+        page = ElementTree.fromstring(body)
+        namespace = page.tag[: page.tag.find("}") + 1]
+        if page.findtext(f"{namespace}IsTruncated") in ("true", "false"):
+            return page, namespace
+    raise ConfigurationError(f"the endpoint sent no listing for s3://{bucket}; {_NEEDS_V2}")
