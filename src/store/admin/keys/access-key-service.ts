@@ -123,6 +123,9 @@ async function addToTeam(
   options: CallOptions,
 ) {
   const { name, parent } = record;
+  // Calls that wait for the same commits then go on together, and one search for their teams serves them all.
+  const afterWaitingKeys = () => adding.use(1, async () => undefined, options);
+  await afterWaitingKeys();
   const oldest = parent === undefined ? await findOldestKey(kv, name, options) : undefined;
   const limits = changedLimits(oldest?.limits, change);
   if (oldest !== undefined && !areSameLimits(limits, oldest.limits)) {
@@ -132,8 +135,7 @@ async function addToTeam(
     throw new CopysetError('precondition_failed', `${problem}. ${advice}`);
   }
   await adding.use(1, () => addAccessKey(kv, { ...record, limits }, options), options);
-  // The keys that are waiting go first, so that the next search for their teams serves them all.
-  await adding.use(1, async () => undefined, options);
+  await afterWaitingKeys();
   return parent === undefined ? { ...record, limits: await adoptTeamLimits(kv, record, options) } : record;
 }
 
