@@ -212,6 +212,6 @@ export const storage: Group = {
         },
       ],
     },
-    { count: 500, unit: 'TB', cases: [command('plan', (_, count) => `--data ${count}TB`)] },
+    { count: 50, unit: 'TB', cases: [command('plan', (_, count) => `--data ${count}TB`)] },
   ],
 };
