@@ -141,17 +141,6 @@ function keysAndRanges(withKv: WithKv): void {
   );
 
   test(
-    'the memory of a key may be reused after its commit',
-    withKv(async (kv) => {
-      const key = utf8('b');
-      expect(await kv.get(key)).toBeUndefined();
-      await kv.commit({ put: [{ key, value: utf8('1') }] });
-      key.fill(0);
-      expect((await kv.get(utf8('b')))?.value).toEqual(utf8('1'));
-    }),
-  );
-
-  test(
     'a value can be empty, is copied when it is written, and has the revision of its last write',
     withKv(async (kv) => {
       const value = utf8('first');

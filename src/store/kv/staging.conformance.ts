@@ -156,6 +156,17 @@ function serialization(withKv: WithKv): void {
 
 function replays(withKv: WithKv, open: () => Promise<StagingKv>): void {
   test(
+    'the memory of a replayed key may be reused',
+    withKv(async (kv) => {
+      const key = utf8('b');
+      expect(await kv.get(key)).toBeUndefined();
+      await kv.apply([{ revision: 1, puts: [{ key, value: utf8('1') }], deletes: [] }]);
+      key.fill(0);
+      expect((await kv.get(utf8('b')))?.value).toEqual(utf8('1'));
+    }),
+  );
+
+  test(
     'replaying changes into another store makes it equal; replaying them twice has no further effect',
     withKv(async (kv) => {
       for (const step of ['1', '2', '3']) await kv.commit({ put: [put('a', step), put(`b${step}`, step)] });
