@@ -156,6 +156,18 @@ function serialization(withKv: WithKv): void {
 
 function replays(withKv: WithKv, open: () => Promise<StagingKv>): void {
   test(
+    'a key that was absent is found after a restore',
+    withKv(async (kv) => {
+      await kv.commit({ put: [put('a', '1')] });
+      const copy = await open();
+      expect(await copy.get(utf8('a'))).toBeUndefined();
+      await copy.restore(await kv.snapshot());
+      expect((await copy.get(utf8('a')))?.value).toEqual(utf8('1'));
+      await copy.close();
+    }),
+  );
+
+  test(
     'the memory of a replayed key may be reused',
     withKv(async (kv) => {
       const key = utf8('b');
