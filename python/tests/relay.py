@@ -21,6 +21,8 @@ class Relay(ThreadingHTTPServer):
         self.faults: list[Callable[[bytes], bytes]] = []
         # A relay that renames the operation makes the store look like one without batches.
         self.batch_operation = "copyset-get"
+        # This replaces the type of every reply.
+        self.content_type: str | None = None
 
     @property
     def methods(self) -> list[str]:
@@ -44,7 +46,9 @@ class _Handler(BaseHTTPRequestHandler):
             content = self.server.faults.pop(0)(content)
         self.send_response_only(reply.status)
         for name, value in reply.getheaders():
-            if name.lower() not in ("connection", "content-length", "transfer-encoding"):
+            if name.lower() == "content-type":
+                self.send_header(name, self.server.content_type or value)
+            elif name.lower() not in ("connection", "content-length", "transfer-encoding"):
                 self.send_header(name, value)
         # HTTP cannot tell the client that a body was cut, as behind a proxy that buffers replies.
         self.send_header("content-length", str(len(content)))

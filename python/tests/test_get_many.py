@@ -32,6 +32,13 @@ def test_contents_come_in_order(s3, bucket, put, relay, operation):
     assert copyset.get_many([]) == []
 
 
+def test_a_store_that_answers_a_batch_with_a_document_gets_single_requests(bucket, put, relay):
+    put({"a": b"first", "b": b"second"})
+    relay.content_type, relay.faults = "application/xml", [lambda _: b"<PostResponse/>"]
+    assert copyset.get_many(urls_of(bucket, "ab"), endpoint_url=relay.url) == [b"first", b"second"]
+    assert relay.methods == ["POST", "GET", "GET"]
+
+
 def test_a_long_list_needs_few_requests_and_one_connection(bucket, many_keys, relay):
     contents = copyset.get_many(urls_of(bucket, many_keys), endpoint_url=relay.url)
     assert [content.decode() for content in contents] == many_keys

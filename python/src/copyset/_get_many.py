@@ -67,11 +67,14 @@ def _get_one(connection: Connection, path: str) -> bytes:
 
 
 def _get_batch(connection: Connection, bucket: str, keys: list[str]) -> dict[str, bytes] | None:
-    """Returns the contents of at least one key, or None if the store refuses the batch as a whole."""
+    """Returns the contents of at least one key, or None if the store refuses the batch or sends no archive."""
     body = json.dumps({"objects": [{"key": key} for key in keys]}, ensure_ascii=False)
     query, headers = {"copyset-get": ""}, {"content-type": "application/json", **_WITH_CHECKSUM}
     try:
-        with connection.stream("POST", bucket, query=query, headers=headers, body=body.encode()) as (_, stream):
+        with connection.stream("POST", bucket, query=query, headers=headers, body=body.encode()) as (reply, stream):
+            # A store that ignores the query may take the request for another one, and answer it with 200.
+            if reply.get("content-type") != "application/x-tar":
+                return None
             replies = read_batch(stream, bucket, keys)
     except Refused as error:
         # Each store refuses an unknown operation in its own way. If the reason is another, single requests report it.
