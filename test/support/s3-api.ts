@@ -148,6 +148,7 @@ export type TestS3ApiOptions = Pick<
   readonly clock?: S3Options['clock'];
   readonly limitClock?: MemoryStorageOptions['limitClock'];
   readonly kv?: Kv;
+  readonly openVolume?: MemoryStorageOptions['openVolume'];
   /** Whether `kv` is a copy of the catalog of a new `startMemoryStorage` with four volumes. */
   readonly isFormatted?: boolean;
   /** The memory budget for bodies. */
@@ -163,13 +164,15 @@ export type StartS3Api = (options?: TestS3ApiOptions) => Promise<TestS3Api>;
 
 /** Starts an S3 API with an empty bucket named `bucket`. */
 export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<TestS3Api> {
-  const { port = 0, kv, isFormatted = false, memory = {}, limitClock, clock = systemClock, ...rest } = options;
+  const { port = 0, kv, openVolume, isFormatted = false, memory = {}, limitClock, ...more } = options;
+  const { clock = systemClock, ...rest } = more;
   const storage = await startMemoryStorage({
     volumes: 4,
     isFormatted,
     limitClock,
     ...memory,
     ...(kv === undefined ? {} : { kv }),
+    ...(openVolume && { openVolume }),
   });
   await storage.store.createBucket('bucket', { set: { blockBytes: 2 ** 20 } });
   const records: RequestRecord[] = [];

@@ -127,8 +127,9 @@ export function* tarMembers(archive: Uint8Array, { mayLackEnd = false } = {}): G
     const content = bytes.subarray(at + blockBytes, at + blockBytes + size);
     if (isExtension) {
       if (end - memberAt > maxExtensionBytes) throw malformed(`the headers at byte ${memberAt} exceed 64 KiB`);
-      // A global header has comments, such as the commit of `git archive`. `K` is the target of a link.
+      // `K` is the target of a link, which no caller needs.
       if (flag === 'x') extended = readRecords(content, extended ?? {});
+      else if (flag === 'g') checkGlobal(readRecords(content, {}));
       else if (flag === 'L') extended = { ...extended, path: textAt(content, 0, size) };
     } else {
       yield memberOf(extended?.path ?? nameAt(bytes, at), flag, content, extended);
@@ -147,6 +148,14 @@ function memberOf(name: string, flag: string, bytes: Uint8Array, extended: TarFi
   const keys = Object.keys(pax);
   if (keys.length === 0) return { name, bytes, type };
   return { name, bytes, pax, type: keys.some((key) => key.startsWith('GNU.sparse.')) ? 'other' : type };
+}
+
+/** `git archive` puts its commit into a comment. Any other record is meant for all files, and must not be lost. */
+function checkGlobal(records: Record<string, string>): void {
+  const key = Object.keys(records).find((each) => each !== 'comment');
+  if (key === undefined) return;
+  const problem = `The archive has the global PAX record ${key.slice(0, 100)}, which is not supported`;
+  throw new CopysetError('request.invalid', `${problem}; give it to each file, as with tar --pax-option=NAME:=VALUE`);
 }
 
 /** Data after the end is probably a second archive, whose files would be lost. */

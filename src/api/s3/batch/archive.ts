@@ -42,13 +42,15 @@ type Receiving = {
   readonly body: Payload;
   readonly runner: Pick<EntryRunner<never>, 'holdArchive' | 'payForUnpacked'>;
   readonly held: DisposableStack;
+  /** Whether an uncompressed archive may stop after any member. It may then have been cut before it was sent. */
+  readonly mayLackEnd: boolean;
 };
 
 /** `sent` is the body, and `members` are those of the archive in it. */
 type Received = { readonly sent: Uint8Array; readonly members: Iterable<TarMember> };
 
 /** Resolves when the whole body is verified. The result is valid until `held`, which gets its memory, is disposed. */
-export async function receiveArchive({ body, runner, held }: Receiving): Promise<Received> {
+export async function receiveArchive({ body, runner, held, mayLackEnd }: Receiving): Promise<Received> {
   let hold: Hold | undefined;
   let arrivedBytes = 0;
   const pieces = await readDocument(body, (piece) => {
@@ -61,8 +63,7 @@ export async function receiveArchive({ body, runner, held }: Receiving): Promise
   // An archive outlives the young generation, so without this, every few batches would cause a full collection.
   held.defer(() => sent.buffer.transfer(0));
   const compression = compressionOf(sent);
-  // MinIO's SDK for Go writes no end. That is safe, because the length of the body is known to be right.
-  if (compression === undefined) return { sent, members: tarMembers(sent, { mayLackEnd: true }) };
+  if (compression === undefined) return { sent, members: tarMembers(sent, { mayLackEnd }) };
   await hold?.cover(maxArchiveBytes);
   const unpacked = await unpack(sent, compression);
   await runner.payForUnpacked(unpacked.byteLength - sent.byteLength);

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { gzipSync, zstdCompressSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { archiveOf, batch, brief, extractHeaders, resultsIn } from '../../../../test/support/batches.ts';
+import { newFileVolume } from '../../../../test/support/file-volumes.ts';
 import { errorCode, startTestS3Api, type TestS3Api, testKey } from '../../../../test/support/s3-api.ts';
 import { type HeaderList, presign, sha256Hex } from '../../../../test/support/s3-signer.ts';
 import { testCertificate } from '../../../../test/support/test-certificate.ts';
@@ -16,6 +17,7 @@ import { KiB, MiB } from '../../../base/units.ts';
 import { maxArchiveBytes } from '../../../contracts/s3/batch.ts';
 import { amzDate } from '../../../contracts/s3/sigv4/canonical.ts';
 import { removeAccessKey } from '../../../store/catalog/access-keys.ts';
+import { scanRepairQueue } from '../../../store/catalog/repair-queue.ts';
 import { noteRequest } from '../http/request-audit.ts';
 
 const allow = (Action: string, keys = '*') => ({ Effect: 'Allow', Action, Resource: `arn:aws:s3:::bucket/${keys}` });
@@ -52,6 +54,25 @@ describe('a download', () => {
     execFileSync('tar', ['-xf', '-'], { input: reply.body, cwd: folder.path });
     expect(readdirSync(folder.path).sort()).toEqual(['_index.json', '_objects', 'bucket']);
     expect(brief(reply)).toEqual([content, '']);
+  });
+
+  test('reads ranges of a small block from real volumes, and takes no copy for damaged', async () => {
+    using folder = mkdtempDisposableSync(join(tmpdir(), 'copyset-batch-'));
+    await using volumes = new AsyncDisposableStack();
+    await using s3 = await startTestS3Api({
+      async openVolume(id) {
+        mkdirSync(join(folder.path, id));
+        return volumes.adopt(await newFileVolume(join(folder.path, id), id), (each) => each.close());
+      },
+    });
+    await s3.put('/bucket/a', '0123456789');
+    // Only a segment that an earlier read has opened can be read at once.
+    await s3.get('/bucket/a');
+    const ranges = ['bytes=0-3', 'bytes=4-6', 'bytes=-2', 'bytes=0-'];
+    const entries = ranges.map((range) => ({ key: 'a', headers: { range } }));
+    expect(brief(await s3.ask(batch('get', entries)))).toEqual(['0123', '456', '89', '0123456789']);
+    await s3.storage.settle();
+    expect(await Array.fromAsync(scanRepairQueue(s3.storage.kv))).toEqual([]);
   });
 
   test('marks an object whose data is lost, and goes on', async () => {
@@ -195,15 +216,16 @@ describe('a signature that does not cover the entries', () => {
     expect((await s3.ask({ ...unsigned, headers: [...headers, digest] })).status).toBe(200);
   });
 
-  test('is enough for an archive with TLS, unless a policy forbids it', async () => {
+  test('is enough only for the form of MinIO with TLS, unless a policy forbids it', async () => {
     await using s3 = await startTestS3Api({ tls: testCertificate });
     const payload = 'UNSIGNED-PAYLOAD';
     expect((await s3.ask({ ...extract, payload })).status).toBe(200);
-    expect((await s3.ask({ ...batch('get', ['a']), payload })).status).toBe(403);
+    for (const kind of ['get', 'put'] as const)
+      expect((await s3.ask({ ...batch(kind, ['a']), payload })).text).toContain('must cover its body');
     const Condition = { StringNotEquals: { 's3:x-amz-content-sha256': payload } };
     const key = await s3.createKey('writer', [{ ...allow('s3:PutObject'), Condition }]);
-    expect(brief(await s3.ask({ ...batch('put', ['b']), key, payload }))).toEqual(['AccessDenied']);
-    expect(brief(await s3.ask({ ...batch('put', ['b']), key }))).toEqual([200]);
+    expect(errorCode(await s3.ask({ ...extract, key, payload }))).toBe('AccessDenied');
+    expect((await s3.ask({ ...extract, key })).status).toBe(200);
   });
 });
 
@@ -224,6 +246,8 @@ describe('an upload', () => {
     ['has a twice', () => batch('put', ['a', 'b', 'a']).body],
     ['longer than 1024 bytes', () => batch('put', ['a', 'x'.repeat(1025)]).body],
     ['cut off', () => batch('put', ['a', 'b']).body.subarray(0, 1600)],
+    ['cut off', () => batch('put', ['a', 'b']).body.subarray(0, 1024)],
+    ['global PAX record minio.', () => tarOf(() => {}, '--format=pax', '--pax-option=minio.metadata.expires=0')],
     ['cut off', () => gzipSync(good.subarray(0, 1024))],
     ['data follows its end', () => Buffer.concat([good, good])],
     ['cannot be unpacked with gzip', () => gzipSync(good).subarray(0, -3)],
@@ -295,6 +319,8 @@ describe("MinIO's form of the upload", () => {
     ['plain', tree],
     ['gzip', () => gzipSync(tree('--format=pax'))],
     ['zstd', () => zstdCompressSync(tree())],
+    ['without an end', () => tree('--blocking-factor=1').subarray(0, -1024)],
+    ['with a global comment', () => tree('--format=pax', '--pax-option=comment=commit')],
   ])('unpacks the paths of tar below a prefix (%s)', async (_, archive) => {
     await using s3 = await startTestS3Api();
     const body = archive();
@@ -375,6 +401,12 @@ describe('the limits of a team', () => {
     const before = s3.time.ms;
     expect(new Set(brief(await s3.send(batch('get', new Array(99).fill('0')))))).toEqual(new Set(['0']));
     expect((s3.time.ms - before) / 1000).toBeCloseTo(50, 0);
+  });
+
+  test('refuse the last entries of copyset-head too, because it sends nothing meanwhile', async () => {
+    await using s3 = await start({ requests: 2 });
+    expect(brief(await s3.send(batch('head', numbers(200)))).indexOf('SlowDown')).toBeCloseTo(43, -1);
+    expect(s3.time.ms / 1000).toBeCloseTo(20, -1);
   });
 
   test('count the bytes of downloads, and those of an archive after it is unpacked', async () => {

@@ -12,8 +12,8 @@ export function isReadBatch({ method, target }: Pick<RequestHead, 'method' | 'ta
 
 /**
  * The keys of a batch are in its body. Whoever has a signature that does not cover the body can use it for any keys, so
- * such a signature must neither be in a URL nor be seen on its way. The exception for archives exists because SDKs sign
- * no upload that they send with TLS.
+ * such a signature must neither be in a URL nor be seen on its way. MinIO's form is the exception, because SDKs send it
+ * as a PutObject, whose body they do not sign with TLS.
  */
 export function requireSignedEntries(request: Authenticated, operation: AnyOperation, client: Client): void {
   const { identity, head, mode, signedHeaders = [] } = request;
@@ -21,6 +21,6 @@ export function requireSignedEntries(request: Authenticated, operation: AnyOpera
   if (!head.headers.has('authorization'))
     throw s3Error('AccessDenied', 'A batch cannot use a presigned URL; sign it with the header Authorization');
   if (!mode.kind.startsWith('unsigned') || signedHeaders.includes('content-md5')) return;
-  if (operation.body === 'archive' && client.isSecure && head.forwarded?.edge === undefined) return;
+  if (operation.name === 'PutObjectExtract' && client.isSecure && head.forwarded?.edge === undefined) return;
   throw s3Error('AccessDenied', 'The signature of a batch must cover its body; send its hash as x-amz-content-sha256');
 }

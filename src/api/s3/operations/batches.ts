@@ -67,7 +67,7 @@ const putBatch = {
   async handle(call) {
     using held = new DisposableStack();
     const runner = runnerOf(call);
-    const { members } = await receiveArchive({ body: call.body, runner, held });
+    const { members } = await receiveArchive({ body: call.body, runner, held, mayLackEnd: false });
     const answers = await writeAll(await entriesIn(members, exactNames), runner);
     return holding(await indexReply(answers), held);
   },
@@ -87,7 +87,8 @@ const extractArchive = {
   async handle(call) {
     using held = new DisposableStack();
     const [runner, naming] = [runnerOf(call), minioNames(call.headers)];
-    const { sent, members } = await receiveArchive({ body: call.body, runner, held });
+    // MinIO's SDK for Go writes no end.
+    const { sent, members } = await receiveArchive({ body: call.body, runner, held, mayLackEnd: true });
     const etag = quoteEtag(hex(await computeInSteps(computingMd5([sent]))));
     const answers = await writeAll(await entriesIn(members, naming), runner);
     const failures = answers.flatMap(({ key, error }) => (error === undefined ? [] : { key, ...toFailure(error) }));
