@@ -143,7 +143,8 @@ describe('cp', () => {
       .map(({ from }) => from)
       .filter((each) => typeof each === 'string');
     expect(failed.toSorted()).toEqual(bad.map((name) => `s3://models/t/${name}`).toSorted());
-    expect((await readdir(folder, { recursive: true })).toSorted()).toEqual([
+    const written = await readdir(folder, { recursive: true });
+    expect(written.filter((name) => !/^state(\/copyset(\/files(\/[0-9a-f]{64})?)?)?$/.test(name)).toSorted()).toEqual([
       'in',
       'in/to',
       'in/to/back\\slash',
