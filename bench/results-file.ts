@@ -35,7 +35,8 @@ export async function writeResult(section: ResultSection, result: string): Promi
   const args = process.argv
     .slice(2)
     .join(' ')
-    .replace(/--baseline[ =]\S+/g, '--baseline DIR');
+    .replace(/--baseline[ =]\S+/g, '--baseline DIR')
+    .replace(/--program[ =]\S+/g, '--program PATH');
   const name = basename(dirname(process.argv[1] ?? ''));
   const command = `\`npm run bench -- ${name} ${args}\``;
   const day = new Date().toISOString().slice(0, 10);

@@ -21,6 +21,7 @@ import { MiB } from '../../src/base/units.ts';
 import { programsOf } from '../../test/project/deploy/conda.ts';
 import { formatFixed, formatWhole, median, medianOf } from '../../test/support/statistics.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
+import { whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { root } from '../../tools/process.ts';
 import { commonOptions, optionsOrExit, readCommon, wholeNumber } from '../command-line.ts';
 import { bucket } from '../load/endpoint.ts';
@@ -181,6 +182,8 @@ function tablesOf(rounds: readonly Samples[]): string {
 async function main(given: Options): Promise<void> {
   // The programs are installed first, because a private network reaches no registry.
   const programs = await install(given);
+  const whyNoSite = given.nodes ? whyNoEtcd() : undefined;
+  if (whyNoSite !== undefined) throw new Error(whyNoSite);
   restartInIsolation();
   await using stack = new AsyncDisposableStack();
   const dir = await mkdtemp(resolve(given.dir, 'copyset-bench-commands-'));
