@@ -273,8 +273,11 @@ export async function readDocument(
 }
 
 /** Reads a small body as UTF-8 text and verifies it. */
-export async function readText(payload: Payload): Promise<string> {
-  const text = fromUtf8(concatBytes(...(await readDocument(payload))));
+export async function readText(payload: Payload, checkSize?: (bytes: number) => void): Promise<string> {
+  const pieces = await readDocument(payload);
+  // Decoding megabytes would hold the thread, so a document with a lower limit is refused first.
+  checkSize?.(totalBytes(pieces));
+  const text = fromUtf8(concatBytes(...pieces));
   if (text === undefined) throw s3Error('InvalidRequest', 'The document is not valid UTF-8');
   return text;
 }

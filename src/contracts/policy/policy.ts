@@ -114,8 +114,13 @@ type Scope = {
   readonly checkFit?: ((statement: Statement) => void) | undefined;
 };
 
+/** Throws the error of a malformed policy if a document of this many bytes is too large. */
+export function checkPolicySize(bytes: number): void {
+  if (bytes > maxPolicyBytes) throw malformed(`it is larger than ${maxPolicyBytes} bytes`);
+}
+
 function parseDocument(text: string, { isStored }: ParseOptions, scopeOf: (statement: Fields) => Scope): Policy {
-  if (utf8(text).byteLength > maxPolicyBytes) throw malformed(`it is larger than ${maxPolicyBytes} bytes`);
+  checkPolicySize(utf8(text).byteLength);
   const document = fields(parseJson(text), 'the policy');
   rejectRepeatedNames(text);
   rejectOthers(document, ['Version', 'Id', 'Statement']);

@@ -5,7 +5,7 @@
  */
 
 import { utf8 } from '../../../base/bytes.ts';
-import { parsePolicy } from '../../../contracts/policy/policy.ts';
+import { checkPolicySize, parsePolicy } from '../../../contracts/policy/policy.ts';
 import { isPublicAcl } from '../../../store/access/decide.ts';
 import { readDocument, readText } from '../body.ts';
 import { ignoresPublicAcls, isPublic, parsePublicAccessBlock } from '../bucket-rules.ts';
@@ -38,7 +38,7 @@ const putBucketPolicy = {
   action: 's3:PutBucketPolicy',
   body: 'document',
   async handle({ target, store, body, signal }) {
-    const policy = await readText(body);
+    const policy = await readText(body, checkPolicySize);
     // Parsing throws if the document is invalid.
     const parsed = parsePolicy(policy, target.bucket);
     const { publicAccessBlock } = (await store.headBucket(target.bucket, { signal })).documents;
