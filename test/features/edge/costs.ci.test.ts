@@ -77,8 +77,8 @@ test('a range is right across pages of blocks and nodes of the manifest', async 
   const from = 4_000 * MiB;
   const body = await download(edge.client(key), Bucket, Key, `bytes=${from + 3}-${from + 135 * MiB}`);
   expect(body.equals(Buffer.alloc(135 * MiB + 1, seed).subarray(3))).toBe(true);
-  const { code, out, err } = await edge.run('warmup', `s3://${Bucket}`);
-  expect(code, err + out).toBe(0);
+  const { code, lines, err } = await edge.run('warmup', `s3://${Bucket}`);
+  expect(code, err + JSON.stringify(lines)).toBe(0);
   expect(edge.status.pins).toMatchObject([{ bytes: seed.byteLength, missingBytes: 0 }]);
 });
 
