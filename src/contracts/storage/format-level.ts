@@ -4,11 +4,17 @@
  */
 import { CopysetError } from '../../base/errors.ts';
 
-/** The lowest level that needs no migration. New stores have it, and store/migrations brings older ones to it. */
+/** The lowest level that needs no migration. store/migrations brings older stores to it. */
 export const lowestFormatLevel = 14;
 
-/** The highest level that this program can read and write. store/catalog/format-level.ts raises a store to it. */
-export const supportedFormatLevel = 14;
+/**
+ * The highest level that this program can read and write. The catalog of a new store has it, and
+ * store/catalog/format-level.ts raises an older one to it.
+ */
+export const supportedFormatLevel = 15;
+
+/** The first level with forks, with checkpoints that name their data, and with hub commits that store only changes. */
+export const dataSetsLevel = 15;
 
 /** Only builds between two releases have written these levels, so they have no migration. */
 const unreleasedLevels = [7, 8, 9, 10, 12, 13];

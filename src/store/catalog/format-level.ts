@@ -25,6 +25,15 @@ export async function readFormatLevel(kv: Kv, options: CallOptions = {}): Promis
   return (await readStore(kv, options)).record.formatLevel ?? 0;
 }
 
+/** Rejects with `precondition_failed` while the store has a lower level. `what` is the subject of the message. */
+export async function requireEnabledLevel(kv: Kv, level: number, what: string, options: CallOptions): Promise<void> {
+  if ((await readFormatLevel(kv, options)) >= level) return;
+  throw new CopysetError(
+    'precondition_failed',
+    `${what} needs format level ${level}; an operator must upgrade all nodes and sites, and run \`copyset format enable\``,
+  );
+}
+
 /** Returns the highest level that all nodes of this site support, including those that are down. */
 export async function readSiteSupport(kv: Kv, options: CallOptions = {}): Promise<number> {
   const { nodes } = await readSiteState(kv, options);

@@ -7,7 +7,7 @@ import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { VolumeSpec } from '../../contracts/options/initial-volumes.ts';
 import { nameAlgorithm } from '../../contracts/storage/block-name.ts';
-import { lowestFormatLevel, requireReleasedLevel } from '../../contracts/storage/format-level.ts';
+import { requireReleasedLevel, supportedFormatLevel } from '../../contracts/storage/format-level.ts';
 import { absoluteLocation, isUrl, shareEngine } from '../../contracts/storage/volume-location.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { type StoreEntry, storeCodec, storeKey } from '../catalog/records/store-entry.ts';
@@ -113,7 +113,7 @@ type NewStore = Pick<StoreEntry, 'id'> & FirstCopies;
 
 export async function writeStoreEntry(kv: Kv, store: NewStore, clock: Clock): Promise<StoreEntry> {
   const createdAtMs = Math.floor(clock.wallMs());
-  const entry: StoreEntry = { ...store, createdAtMs, hashAlgorithm: nameAlgorithm, formatLevel: lowestFormatLevel };
+  const entry: StoreEntry = { ...store, createdAtMs, hashAlgorithm: nameAlgorithm, formatLevel: supportedFormatLevel };
   await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(entry) }] });
   return entry;
 }

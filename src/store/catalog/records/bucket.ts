@@ -42,6 +42,19 @@ const restoreFields = {
 
 export type BucketRestore = RecordOf<typeof restoreFields>;
 
+const forkFields = {
+  /** A random id. It stays the same in all sites, and in a restore under any name. */
+  id: required(1, idField<string>()),
+  /** The bucket and the prefix whose objects were copied. The fork has no other tie to them. */
+  bucket: required(2, textField),
+  prefix: required(3, textField),
+  /** The moment at which the source had these objects. It is missing while the fork is being filled. */
+  atMs: optional(4, uintField),
+  isReadOnly: optional(5, flagField),
+};
+
+export type BucketFork = RecordOf<typeof forkFields>;
+
 const notificationFields = {
   id: required(1, textField),
   webhook: required(2, textField),
@@ -159,6 +172,8 @@ const fields = {
   ruleTeams: optional(91, textMapField),
   /** The option `buckets` has created the bucket. See `isPlaceholder` in ../buckets.ts. */
   isFromOption: optional(97, flagField),
+  /** This field is set if the bucket began as a fork. */
+  fork: optional(150, recordField(defineRecord('fork', 1, forkFields))),
 };
 
 export type BucketRecord = RecordOf<typeof fields>;
@@ -275,6 +290,7 @@ const travel = {
 
   // What Copyset records for itself. The roles in `sites` have their own protocol.
   firstId: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: false },
+  fork: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
   undoOf: { replica: true, edge: false, setAside: false, restore: false, renamedRestore: false },
   settingsCount: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
   ruleTeams: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
