@@ -44,12 +44,18 @@ export type Call<T extends Target = Target> = {
   readonly region: string;
   /** The name of this site, if the bucket is replicated. */
   readonly ownSite: string | undefined;
+  /** The site that has forwarded the request, if another one has. An edge is no site. */
+  readonly fromSite: string | undefined;
   /** The URL that the client used, without its query. */
   readonly url: () => string;
   /** Returns the time in milliseconds since 1970. */
   readonly now: () => number;
   /** Checks a permission. Handlers use it for permissions that depend on the body or on the object. */
   readonly may: (permission: Permission) => boolean;
+  /** Says for each of these reads in other buckets whether the sender may make it. */
+  readonly mayElsewhere: (
+    permissions: readonly Required<Pick<Permission, 'action' | 'resource' | 'values'>>[],
+  ) => Promise<boolean[]>;
   readonly audit?: ObjectAudit | undefined;
   /** Set for an operation with `batchOf`. */
   readonly entryRunner?: EntryRunner<Reply> | undefined;

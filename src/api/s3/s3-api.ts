@@ -7,6 +7,7 @@ import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { plainAddress } from '../../base/net/ip-range.ts';
 import type { ByteSource } from '../../base/streams/byte-source.ts';
+import { StepBudget } from '../../contracts/policy/step-budget.ts';
 import { maxArchiveBytes } from '../../contracts/s3/batch.ts';
 import { canonicalPath, splitTarget } from '../../contracts/s3/sigv4/canonical.ts';
 import type { LimitCalls } from '../../store/object/limits/contract.ts';
@@ -17,6 +18,7 @@ import { expectEmpty, isPlain, Payload, readExpectedBody } from './body.ts';
 import { CrossOrigin, type CrossOriginOptions } from './cors.ts';
 import { type EdgeRoute, routeAtEdge } from './edge-requests.ts';
 import { s3Error, toFailure } from './errors.ts';
+import type { ScopedPermission } from './existing-tags.ts';
 import { refuseChecksumWithoutBody } from './fields/checksums.ts';
 import { refuseExposedKey } from './fields/encryption.ts';
 import { forward, type Sending } from './forwarding.ts';
@@ -112,6 +114,7 @@ export class S3Api {
       query,
       url,
       may,
+      mayElsewhere: (permissions: readonly ScopedPermission[]) => this.#mayRead(authorized, permissions, { signal }),
       body,
       identity,
       headers,
@@ -121,6 +124,7 @@ export class S3Api {
       entryRunner: incoming.entryRunner,
       region: this.#region,
       ownSite,
+      fromSite: head.forwarded?.edge === undefined ? head.forwarded?.site : undefined,
       requester,
       origin,
       signal,
@@ -131,6 +135,12 @@ export class S3Api {
     const hideKey = (error: unknown) => Promise.reject(withoutMissingKey(error, authorized));
     const reply = await handle(authorized, call).catch(hideKey);
     return mapLate(reply, (work) => work.catch(hideKey));
+  }
+
+  #mayRead(request: AuthorizedRequest, permissions: readonly ScopedPermission[], call: CallOptions) {
+    const head = { ...request.head, method: 'GET' };
+    const known = { nowMs: this.#clock.wallMs(), accountId: this.#options.accountId(), steps: new StepBudget() };
+    return this.authorizer.allows({ ...request, head, ...known }, permissions, call);
   }
 
   /** Serves a request for temporary credentials. The code is loaded with the first one. */

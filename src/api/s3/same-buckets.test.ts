@@ -88,7 +88,7 @@ test('every call that names a bucket checks its id', async () => {
     commitCheckpoint: () => checkpoints.commitCheckpoint(bucket, { path: 'run/1/', step: 1 }),
   };
   const wrapped = Object.entries({ ...store, ...checkpoints }).filter(
-    ([name, call]) => call !== Reflect.get(shared, name),
+    ([name, call]) => call !== Reflect.get({ ...shared, ...services.checkpoints }, name),
   );
   expect(Object.keys(calls)).toEqual(expect.arrayContaining(wrapped.map(([name]) => name)));
   for (const [name, call] of Object.entries(calls))

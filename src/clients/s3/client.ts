@@ -25,7 +25,7 @@ import type { CopysetError } from '../../base/errors.ts';
 import type { BlockMemory } from '../../base/memory/block-memory.ts';
 import type { ProxyVariables } from '../../base/net/proxy.ts';
 import type { Random } from '../../base/random.ts';
-import type { CheckpointCalls, CheckpointRuleChange } from '../../contracts/checkpoints/contract.ts';
+import type { CheckpointRequests, CheckpointRuleChange } from '../../contracts/checkpoints/contract.ts';
 import type { ChecksumKind } from '../../contracts/s3/checksum.ts';
 import type { VersionLock } from '../../contracts/s3/object-lock.ts';
 
@@ -189,7 +189,7 @@ type S3DeleteOptions = S3VersionOptions & {
 /** With `atHome`, a replica passes the question on to the bucket's home. */
 export type S3SiteOptions = CallOptions & { readonly atHome?: boolean };
 
-export type S3Client = CheckpointCalls<S3SiteOptions> & {
+export type S3Client = CheckpointRequests<S3SiteOptions> & {
   listBuckets(options?: CallOptions): Promise<readonly S3Bucket[]>;
   createBucket(bucket: string, options?: CallOptions): Promise<void>;
   deleteBucket(bucket: string, options?: CallOptions): Promise<void>;

@@ -1,18 +1,6 @@
 /**
- * The content of a commit. It is two JSON documents, with a line for each file so that they can be read in steps:
- *
- *     {"checkpoint":"step-2/","step":2,"fileCount":2,"bytes":7,"files":[
- *     ["step-2/.metadata",3,"ETAG"],
- *     ["step-2/shard",4,"ETAG"]
- *     ]}
- *     {"checksums":[
- *     "md5:HEX",
- *     null
- *     ]}
- *
- * Names are relative to the run, and sorted by their bytes. The checksums cover the whole files, in the same order.
- * Earlier releases wrote none, and stop reading where they begin. Any writer of the run can store such an object, so a
- * reader checks all that it uses.
+ * The content of a commit. It is two JSON documents, with a line for each file so that they can be read in steps; see
+ * docs/formats/checkpoints.md. Any writer of the run can store such an object, so a reader checks all that it uses.
  */
 
 import { compareBytes, copyOf, emptyBytes, hex, utf8 } from '../../base/bytes.ts';
@@ -21,8 +9,9 @@ import type { PooledBuffer } from '../../base/streams/byte-source.ts';
 import { KiB } from '../../base/units.ts';
 import { type ChecksumValue, checksumKinds } from '../s3/checksum.ts';
 import { ownFolder } from './commit-keys.ts';
+import { type Provenance, parseProvenance } from './provenance.ts';
 
-export type Header = {
+export type Header = Provenance & {
   /** The name of the checkpoint's object, or of its folder with the final slash. */
   readonly checkpoint: string;
   readonly step: number;
@@ -50,8 +39,8 @@ export function problemOfName(name: string): string | undefined {
   return undefined;
 }
 
-export function printHeader({ checkpoint, step, fileCount, bytes }: Header): string {
-  return `${JSON.stringify({ checkpoint, step, fileCount, bytes }).slice(0, -1)},"files":[`;
+export function printHeader({ checkpoint, step, fileCount, bytes, data, notes }: Header): string {
+  return `${JSON.stringify({ checkpoint, step, fileCount, bytes, data, notes }).slice(0, -1)},"files":[`;
 }
 
 /** The text includes what separates the file from the previous line. */
@@ -118,8 +107,9 @@ function parseHeader(line: string): Header {
   const { checkpoint, step, fileCount, bytes } = fields;
   if (typeof checkpoint !== 'string' || problemOfName(checkpoint) !== undefined) throw malformed();
   if (!isCount(step) || !isCount(bytes) || !isCount(fileCount)) throw malformed();
-  if (bytes === 0 || fileCount > maxFiles) throw malformed();
-  return { checkpoint, step, fileCount, bytes };
+  const provenance = parseProvenance(fields);
+  if (bytes === 0 || fileCount > maxFiles || provenance === undefined) throw malformed();
+  return { checkpoint, step, fileCount, bytes, ...provenance };
 }
 
 function parseFile(line: string, { checkpoint }: Header): CommittedFile {

@@ -1,5 +1,7 @@
 /** What the store and its clients say to each other about checkpoints. docs/checkpoints.md explains the terms. */
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { DataInfo, DataProgress, DataQuery, FoundData } from './data.ts';
+import type { NamedData, Notes } from './provenance.ts';
 
 export type CheckpointRule = {
   /** The folders of the runs, without the bucket. pattern.ts has the syntax. */
@@ -62,6 +64,9 @@ export type CheckpointInfo = {
   readonly isTagged: boolean;
   /** The sites that are known to have its files and its commit. The list is empty if the bucket is not replicated. */
   readonly durableIn: readonly string[];
+  /** What it was trained on, and the notes of its commit. Each is missing if the commit has none. */
+  readonly data?: readonly DataInfo[] | undefined;
+  readonly notes?: Notes | undefined;
 };
 
 /** A checkpoint that is due is deleted after the grace period. */
@@ -146,10 +151,12 @@ export type CheckpointProgress = {
   readonly siteCount: number;
   /** The former home, if it has not returned since a failover. It counts as a site, but receives nothing. */
   readonly absentSite?: string | undefined;
+  /** Set if the checkpoint names data. */
+  readonly withData?: DataProgress | undefined;
 };
 
 /** `path` is the key of the checkpoint's object, or its folder. A folder may lack its final slash. */
-export type CommitRequest = { readonly path: string } & (
+export type CommitRequest<Data = readonly NamedData[]> = { readonly path: string } & (
   | {
       readonly step: number;
       /** Allows a step below the one from which a job would resume. */
@@ -162,6 +169,10 @@ export type CommitRequest = { readonly path: string } & (
       readonly lastFile?: string | undefined;
       /** Also allows a rollback while the run has saves without a commit. */
       readonly isAnyOrder?: boolean | undefined;
+      /** Without this field, an intact checkpoint keeps the data of its earlier commit. */
+      readonly data?: Data | undefined;
+      /** An intact checkpoint also keeps its other notes. An empty text removes a note. */
+      readonly notes?: Notes | undefined;
     }
   /**
    * Renews the ETags in the checkpoint's commit, whose files must all have their sizes. The commit keeps its place.
@@ -170,6 +181,9 @@ export type CommitRequest = { readonly path: string } & (
    */
   | { readonly isCopied: true; readonly etags?: string | undefined }
 );
+
+/** A client names data by URLs, which the S3 API checks and resolves. `hub` is the bucket of those with `hf://`. */
+export type ClientCommit = CommitRequest<{ readonly urls: readonly string[]; readonly hub: string }>;
 
 export type CommitResult = {
   readonly checkpoint: CheckpointInfo;
@@ -181,7 +195,8 @@ export type CommitResult = {
   readonly warnings: readonly string[];
 };
 
-export type CheckpointCalls<Options = CallOptions, CommitOptions = Options> = {
+/** The calls that clients make. */
+export type CheckpointRequests<Options, CommitOptions = Options, Commit = ClientCommit> = {
   readonly listCheckpointRules: (bucket: string, options?: Options) => Promise<readonly CheckpointRule[]>;
   readonly listCheckpoints: (bucket: string, query: CheckpointQuery, options?: Options) => Promise<CheckpointPage>;
   /** `run` is a folder with its final slash, or empty for the bucket's root. */
@@ -195,5 +210,15 @@ export type CheckpointCalls<Options = CallOptions, CommitOptions = Options> = {
    * shrunk, would turn the run back, or would give up a kept one. A fence whose lock is lost causes
    * `precondition_failed`.
    */
-  readonly commitCheckpoint: (bucket: string, request: CommitRequest, options?: CommitOptions) => Promise<CommitResult>;
+  readonly commitCheckpoint: (bucket: string, request: Commit, options?: CommitOptions) => Promise<CommitResult>;
+};
+
+/** The calls that the S3 API makes. All data in their replies has the state `unknown`. */
+export type CheckpointCalls<Options = CallOptions, CommitOptions = Options> = CheckpointRequests<
+  Options,
+  CommitOptions,
+  CommitRequest
+> & {
+  /** Looks data up in this site, for any sender. Rejects with `format.damaged` if a repository is damaged. */
+  readonly findData: (query: DataQuery, options?: Options) => Promise<FoundData>;
 };

@@ -30,6 +30,7 @@ import {
 } from '../../contracts/checkpoints/commit-keys.ts';
 import type { CommitRequest } from '../../contracts/checkpoints/contract.ts';
 import { isFolderMarker } from '../../contracts/checkpoints/folder-marker.ts';
+import { type Provenance, problemOfNotes } from '../../contracts/checkpoints/provenance.ts';
 import { planFences } from '../../store/catalog/app-locks.ts';
 import { findCurrent, stillCurrent } from '../../store/catalog/find-version.ts';
 import { type VersionRecord, versionCodec } from '../../store/catalog/records/version.ts';
@@ -95,14 +96,24 @@ async function add(run: RunReader, request: NewCommit, options: CommitOptions): 
   const survey = await surveyFiles(run, files);
   await checkFiles(run, { ...request, path }, survey);
   const { fileCount, bytes } = survey;
-  const header = { checkpoint: path.slice(run.folder.length), step: request.step, fileCount, bytes };
 
   const { newest, chosen } = await choose(run, run.commits());
   const previous = chosen ?? (await run.newestHeader());
+  // The search for an earlier commit can read the whole run, so a step that advances the run looks only at the newest.
+  const advances = previous === undefined || request.step > previous.step;
+  const newestOfPath = typeof newest === 'object' && newest.path === path ? newest : undefined;
+  const earlier = advances ? newestOfPath : await inspectCommitted(run, path);
+  const provenance = provenanceOf(request, earlier?.change === undefined ? earlier : undefined);
+  const header = { checkpoint: path.slice(run.folder.length), step: request.step, fileCount, bytes, ...provenance };
   // A commit that advances the run gives nothing up, and some jobs always ask for a rollback.
   const givesUp = request.isRollback === true && previous !== undefined && header.step <= previous.step;
   if (givesUp && request.isAnyOrder !== true) await requireAllCommitted(run, header, previous);
-  if (chosen === newest && chosen?.path === path && chosen.step === header.step && chosen.fileCount === fileCount)
+  const isRepeated = chosen === newest && chosen?.path === path && chosen.step === header.step;
+  if (
+    isRepeated &&
+    chosen.fileCount === fileCount &&
+    JSON.stringify(provenance) === JSON.stringify(provenanceOf({}, chosen))
+  )
     return { checkpoint: chosen, isWritten: false, warnings: [] };
   const expect = request.isRollback === true ? await expectNoDeletion(run, path) : [];
   if (request.isRollback !== true && previous !== undefined && header.step < previous.step)
@@ -121,7 +132,23 @@ async function add(run: RunReader, request: NewCommit, options: CommitOptions): 
   const checkpoint = await write(run, { key, header, files, survey, expect, condition: { ifNoneMatch: '*' } }, options);
   const hasShrunk = follows && isSmaller(header, previous);
   const advice = 'Check that the save has succeeded. No rule deletes a checkpoint for a smaller one.';
-  return { checkpoint, isWritten: true, warnings: hasShrunk ? [`${compareSizes(header, previous)}. ${advice}`] : [] };
+  const warnings = hasShrunk ? [`${compareSizes(header, previous)}. ${advice}`] : [];
+  if (earlier?.data !== undefined && earlier.change !== undefined && request.data === undefined)
+    warnings.push(
+      `${run.urlOf(path)} has changed, so it no longer names the data ` +
+        `${earlier.data.map(({ url }) => url).join(', ')}. If that is still right, commit it again with --data.`,
+    );
+  return { checkpoint, isWritten: true, warnings };
+}
+
+/** A rollback or a repeated request must not make the same files lose what is known about them. */
+function provenanceOf(request: Provenance, intact: Provenance | undefined): Provenance {
+  const data = request.data ?? intact?.data ?? [];
+  const entries = Object.entries({ ...intact?.notes, ...request.notes }).filter(([, text]) => text !== '');
+  const notes = Object.fromEntries(entries);
+  const problem = problemOfNotes(notes);
+  if (problem !== undefined) throw refusal(problem);
+  return { data: data.length > 0 ? data : undefined, notes: entries.length > 0 ? notes : undefined };
 }
 
 /**

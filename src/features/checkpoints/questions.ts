@@ -22,6 +22,7 @@ import type { ObjectContext } from '../../store/object/context.ts';
 import type { Charged } from '../../store/object/store.ts';
 import { commit } from './commit.ts';
 import { readDurability } from './describe.ts';
+import { findData } from './find-data.ts';
 import { findRuns } from './find-runs.ts';
 import { minBytesAfter, retentionOf } from './judge.ts';
 import { findLatest } from './latest.ts';
@@ -72,6 +73,7 @@ export function checkpointCalls(context: ObjectContext): Checkpoints {
     },
     checkpointProgress: (name, path, options = {}) =>
       withPermit(others, options, async () => progress(await open(name, parentFolder(path), options), path)),
+    findData: (query, options = {}) => withPermit(others, options, () => findData(context, query, options)),
     commitCheckpoint: (name, request, options = {}) =>
       withPermit(commits, options, async () => {
         const run = await open(name, parentFolder(request.path), options);

@@ -82,11 +82,19 @@ export const maxCommits = 10_000;
 const newestCommits = 4;
 const maxNamedOthers = 3;
 
-type Caches = { readonly headers: Map<string, Header | 'unreadable'>; readonly comparisons: Map<string, Comparison> };
+/** Data and notes can make a header ten times as large as this, so fewer of those are cached. */
+const maxSmallHeaderLength = 768;
+
+type Caches = {
+  readonly headers: Map<string, Header | 'unreadable'>;
+  readonly largeHeaders: Map<string, Header>;
+  readonly comparisons: Map<string, Comparison>;
+};
 
 /** A commit may have many megabytes, so it is parsed again only when it or its files have changed. */
 const cachesOf = memoize<ObjectContext, Caches>(() => ({
   headers: new BoundedMap(10 * maxCommits),
+  largeHeaders: new BoundedMap(maxCommits),
   comparisons: new BoundedMap(2 * maxCommits),
 }));
 
@@ -221,9 +229,12 @@ export class RunReader {
   }
 
   async #readHeader(commit: CommitObject): Promise<Header | 'unreadable'> {
-    const { headers } = cachesOf(this.context);
-    const header = headers.get(commit.id) ?? (await readHeader(await this.#open(commit, maxLineBytes)));
-    headers.set(commit.id, header);
+    const { headers, largeHeaders } = cachesOf(this.context);
+    const known = headers.get(commit.id) ?? largeHeaders.get(commit.id);
+    const header = known ?? (await readHeader(await this.#open(commit, maxLineBytes)));
+    const isSmall = headers.has(commit.id) || JSON.stringify(header).length <= maxSmallHeaderLength;
+    if (header === 'unreadable' || isSmall) headers.set(commit.id, header);
+    else largeHeaders.set(commit.id, header);
     return header;
   }
 

@@ -45,6 +45,7 @@ const checkpoints: Checkpoints = {
   latestCheckpoint: atUpstream,
   checkpointProgress: atUpstream,
   commitCheckpoint: atUpstream,
+  findData: atUpstream,
 };
 
 /** Returns the contracts on which the S3 API of an edge is built. */

@@ -217,6 +217,7 @@ export const verbsOf: { readonly [Name in keyof Contracts]: Signatures<Contracts
     listCheckpoints: { args: 2, options: { requester: true } },
     latestCheckpoint: { args: 2, options: { requester: true } },
     checkpointProgress: { args: 2, options: { requester: true } },
+    findData: { args: 1, options: { requester: true } },
     commitCheckpoint: { args: 2, options: { requester: true, origin: true, fence: true, encryption: true } },
   },
   limitCalls: {

@@ -1,5 +1,5 @@
 /** The table of one run's checkpoints, and that of several runs. Both get the newest commit of a run first. */
-import { Anchor, Button, Group, Text } from '@mantine/core';
+import { Anchor, Button, Group, Stack, Text } from '@mantine/core';
 import { type ComponentProps, useState } from 'react';
 import { Link } from 'wouter';
 import { printBytes, printCount, printLine } from '../../../../src/clients/terminal/print.ts';
@@ -9,6 +9,7 @@ import {
   type ListedCheckpoint,
   type RunInfo,
 } from '../../../../src/contracts/checkpoints/contract.ts';
+import { dataStates } from '../../../../src/contracts/checkpoints/data.ts';
 import { useBucket } from '../../../api/buckets.ts';
 import { Ago, type Column, DataTable } from '../../../ui/data.tsx';
 import { Named } from '../../../ui/named.tsx';
@@ -37,6 +38,9 @@ export function CheckpointTable({ bucket, checkpoints }: Props) {
       ),
     },
     { head: 'Safe in', cell: (checkpoint) => <SafeIn bucket={bucket} checkpoint={checkpoint} /> },
+    ...(checkpoints.some(({ data, notes }) => (data ?? notes) !== undefined)
+      ? [{ head: 'Data and notes', cell: (checkpoint: CheckpointInfo) => <Provenance {...checkpoint} /> }]
+      : []),
     { head: 'Retention', cell: (checkpoint) => <Retention {...checkpoint} /> },
     { head: 'Size', right: true, cell: ({ bytes }) => printBytes(bytes) },
     { head: 'Committed', right: true, cell: ({ committedAtMs }) => <Ago ms={committedAtMs} /> },
@@ -48,6 +52,32 @@ export function CheckpointTable({ bucket, checkpoints }: Props) {
     },
   ];
   return <ShortTable label="Checkpoints" columns={columns} rows={checkpoints} keyOf={({ url }) => url} />;
+}
+
+/** A fork that is gone gets no link, because another bucket may have its name. */
+function Provenance({ data = [], notes = {} }: CheckpointInfo) {
+  return (
+    <Stack gap={2} miw="9rem" maw="22rem" style={{ overflowWrap: 'anywhere' }}>
+      {data.map(({ url, state, forkId }, at) => (
+        // biome-ignore lint/suspicious/noArrayIndexKey: The list of a commit never changes.
+        <Named key={at} detail={state === 'present' ? undefined : dataStates[state]}>
+          {state === 'present' && forkId !== undefined ? (
+            <Anchor component={Link} href={hrefOf(url.slice('s3://'.length), { prefix: '' })}>
+              {url}
+            </Anchor>
+          ) : (
+            url
+          )}{' '}
+          {(state === 'missing' || state === 'replaced') && <Badge tone="warn">{state}</Badge>}
+        </Named>
+      ))}
+      {Object.entries(notes).map(([name, text]) => (
+        <Text key={name} size="xs" c="dimmed">
+          {name}={printLine(text)}
+        </Text>
+      ))}
+    </Stack>
+  );
 }
 
 function Retention({ isDue, isTagged, keptBecause }: ListedCheckpoint) {

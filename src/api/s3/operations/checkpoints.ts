@@ -5,7 +5,9 @@
 
 import { commitKey } from '../../../contracts/checkpoints/commit-keys.ts';
 import type { CheckpointRule, CheckpointRuleChange, CommitRequest } from '../../../contracts/checkpoints/contract.ts';
+import { defaultHub } from '../../../contracts/checkpoints/data.ts';
 import { parentFolder } from '../../../contracts/checkpoints/last-files/names.ts';
+import { type Notes, problemOfNotes } from '../../../contracts/checkpoints/provenance.ts';
 import { checkKey } from '../../../contracts/s3/names.ts';
 import { readDocument } from '../body.ts';
 import { s3Error } from '../errors.ts';
@@ -14,6 +16,7 @@ import { fenceHeader, readFence } from '../fields/fence.ts';
 import { type AnyOperation, type Call, jsonReply, type Operation, type Reply } from '../operation.ts';
 import { requirePublicPrefix } from '../private-repositories.ts';
 import type { BucketTarget } from '../request.ts';
+import { DataStates, resolveData } from './checkpoint-data.ts';
 
 const onRules = { level: 'bucket', when: { query: { 'copyset-checkpoint-rules': true } } } as const;
 
@@ -62,17 +65,27 @@ const listCheckpoints = {
   additionalPermissions: (_, query) => (query.has('rule') ? [{ action: 's3:GetLifecycleConfiguration' }] : []),
   conditionValues: ({ query }) => ({ 's3:prefix': query.get('prefix') }),
   body: 'none',
-  async handle({ target: { bucket }, query, checkpoints, identity, requester, signal }) {
+  async handle(call) {
+    const {
+      target: { bucket },
+      query,
+      checkpoints,
+      identity,
+      requester,
+      signal,
+    } = call;
+    const [states, options] = [new DataStates(call), { requester, signal }];
     const [prefix = '', after, rule, view] = ['prefix', 'after', 'rule', 'view'].map((name) => query.get(name));
     // The position within a run may follow a folder of any length.
     for (const key of [prefix, after?.replace(/\d{1,12}$/, '')]) if (key) checkKey(key);
     if (view === 'latest')
-      return jsonReply(await checkpoints().latestCheckpoint(bucket, prefix, { requester, signal }));
-    if (view === 'one') return jsonReply(await checkpoints().checkpointProgress(bucket, prefix, { requester, signal }));
+      return jsonReply(await states.inLatest(await checkpoints().latestCheckpoint(bucket, prefix, options)));
+    if (view === 'one')
+      return jsonReply(await states.inProgress(await checkpoints().checkpointProgress(bucket, prefix, options)));
     if (view !== undefined) throw s3Error('InvalidArgument', 'view must be latest or one');
     requirePublicPrefix(identity, prefix);
     const page = { prefix, after, rule: rule === undefined ? undefined : parseRule(rule) };
-    return jsonReply(await checkpoints().listCheckpoints(bucket, page, { requester, signal }));
+    return jsonReply(await states.inPage(await checkpoints().listCheckpoints(bucket, page, options)));
   },
 } as const satisfies Operation<BucketTarget>;
 
@@ -84,7 +97,21 @@ const commit = {
   level: 'bucket',
   method: 'POST',
   when: { query: { 'copyset-commit': true } },
-  query: ['allow-smaller', 'any-order', 'bytes', 'copied', 'etags', 'files', 'last-file', 'prefix', 'rollback', 'step'],
+  query: [
+    'allow-smaller',
+    'any-order',
+    'bytes',
+    'copied',
+    'data',
+    'etags',
+    'files',
+    'hub',
+    'last-file',
+    'notes',
+    'prefix',
+    'rollback',
+    'step',
+  ],
   headers: [fenceHeader, ...encryptionHeaderNames],
   action: 's3:ListBucket',
   additionalPermissions: (headers, query, { bucket }) => [
@@ -101,17 +128,20 @@ const commit = {
   ],
   conditionValues: ({ query }) => ({ 's3:prefix': parentFolder(query.get('prefix') ?? '') }),
   body: 'none',
-  async handle({ target: { bucket }, query, headers, checkpoints, requester, origin, signal }) {
+  async handle(call) {
+    const { target, headers, checkpoints, requester, origin, signal } = call;
     const encryption = newEncryption(headers);
     if (encryption?.kind === 'sse-c')
       throw s3Error('InvalidRequest', 'The store must read a commit, so SSE-C is not possible');
     const options = { requester, origin, signal, encryption, fence: readFence(headers) };
-    const result = await checkpoints().commitCheckpoint(bucket, parseCommit(query), options);
-    return { ...jsonReply(result), changedKeys: [result.key] };
+    const result = await checkpoints().commitCheckpoint(target.bucket, await readCommit(call), options);
+    const checkpoint = await new DataStates(call).inCheckpoint(result.checkpoint);
+    return { ...jsonReply({ ...result, checkpoint }), changedKeys: [result.key] };
   },
 } as const satisfies Operation<BucketTarget>;
 
-function parseCommit(query: ReadonlyMap<string, string>): CommitRequest {
+async function readCommit(call: Call<BucketTarget>): Promise<CommitRequest> {
+  const { query } = call;
   const flag = (name: string) => parseFlag(query.get(name), name);
   const count = (name: string) => {
     const text = query.get(name) ?? '';
@@ -121,13 +151,29 @@ function parseCommit(query: ReadonlyMap<string, string>): CommitRequest {
   const [path = '', lastFile] = [query.get('prefix'), query.get('last-file')];
   checkKey(`${path}${lastFile ?? ''}`);
   if (flag('copied')) {
+    if (query.has('data') || query.has('notes')) throw s3Error('InvalidArgument', 'copied keeps the data and notes');
     if (query.has('etags')) return { path, isCopied: true, etags: query.get('etags') };
     throw s3Error('InvalidArgument', 'copied needs the etags of the files that were compared; upgrade the client');
   }
   const expected =
     query.has('files') || query.has('bytes') ? { files: count('files'), bytes: count('bytes') } : undefined;
   const flags = { isRollback: flag('rollback'), allowsSmaller: flag('allow-smaller'), isAnyOrder: flag('any-order') };
-  return { path, step: count('step'), expected, lastFile, ...flags };
+  const [step, urls, notes] = [count('step'), parseJson(query, 'data'), parseJson(query, 'notes')];
+  if (urls !== undefined && !(Array.isArray(urls) && urls.every((url) => typeof url === 'string')))
+    throw s3Error('InvalidArgument', 'data must be a list of URLs');
+  const problem = notes === undefined ? undefined : problemOfNotes(notes);
+  if (problem !== undefined) throw s3Error('InvalidRequest', problem);
+  const data = urls && (await resolveData(call, urls, query.get('hub') ?? defaultHub));
+  return { path, step, expected, lastFile, ...flags, data, notes: notes as Notes | undefined };
+}
+
+function parseJson(query: ReadonlyMap<string, string>, name: string): unknown {
+  const text = query.get(name);
+  try {
+    return text === undefined ? undefined : JSON.parse(text);
+  } catch {
+    throw s3Error('InvalidArgument', `${name} must be JSON`);
+  }
 }
 
 async function changeRules(call: Call<BucketTarget>, change: CheckpointRuleChange): Promise<Reply> {

@@ -7,7 +7,9 @@ import type { S3Client, S3Path } from '../../../clients/s3/client.ts';
 import { type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Output, printBytes, printLine } from '../../../clients/terminal/print.ts';
 import { firstObject } from '../../../clients/transfer/first-object.ts';
-import type { CommitRequest } from '../../../contracts/checkpoints/contract.ts';
+import type { ClientCommit } from '../../../contracts/checkpoints/contract.ts';
+import { defaultHub } from '../../../contracts/checkpoints/data.ts';
+import type { Notes } from '../../../contracts/checkpoints/provenance.ts';
 import { connectS3, endpointOptionNames } from '../../common/connect-s3.ts';
 import { parseS3Location, prefixBelow, printS3Location } from '../../common/s3-location.ts';
 import { compareCopy, comparisonsAtOnce } from '../checkpoints/compare-copy.ts';
@@ -18,15 +20,26 @@ import { listRuns } from './checkpoints.ts';
 
 type Session = { readonly client: S3Client; readonly output: Output; readonly bucket: string };
 
-type Checks = { readonly lastFile: string | undefined; readonly isAnyOrder: boolean; readonly allowsSmaller: boolean };
+type Checks = Omit<Extract<ClientCommit, { step: number }>, 'path' | 'step'>;
 
 export const checkpointCommit = defineCommand({
   name: 'checkpoint commit',
   text: 'say that a save has succeeded, so that jobs resume from it and rules count it',
   arguments: [{ name: 'url', text: "the checkpoint's folder or object; with --each or --copied, the run" }],
-  options: ['step', 'rollback', 'each', 'lastFile', 'copied', 'allowSmaller', 'force', ...endpointOptionNames],
+  options: [
+    'step',
+    'trainingData',
+    'note',
+    'rollback',
+    'each',
+    'lastFile',
+    'copied',
+    'allowSmaller',
+    'force',
+    ...endpointOptionNames,
+  ],
   run: async (call, context) => {
-    const { step, rollback, each, lastFile, copied, allowSmaller, force } = call.options;
+    const { step, rollback, each, lastFile, copied, allowSmaller, force, trainingData: urls, note } = call.options;
     const { bucket, key } = parseS3Location(call.args[0] ?? '');
     if ([step !== undefined, each !== undefined, copied].filter(Boolean).length !== 1)
       throw invalid('give --step for one checkpoint, or either --each or --copied for a run');
@@ -35,9 +48,13 @@ export const checkpointCommit = defineCommand({
       throw invalid('--each needs --last-file, the file that a save writes after all others, such as .metadata');
     if (lastFile !== undefined && (copied || each?.endsWith('/') === false))
       throw invalid('only a folder that is committed has a last file; leave out --last-file');
+    if (copied && (urls ?? note) !== undefined)
+      throw invalid('--copied keeps the data and the notes; leave out --data and --note');
+    const hub = /\/_hf\/([^/]+)\/?$/.exec(context.terminal.environment.HF_ENDPOINT ?? '')?.[1] ?? defaultHub;
+    const provenance = { data: urls && { urls, hub }, notes: note && parseNotes(note) };
     using client = await connectS3(call, context, comparisonsAtOnce);
     const session = { client, bucket, output: context.output };
-    const checks = { lastFile, isAnyOrder: force, allowsSmaller: allowSmaller };
+    const checks = { lastFile, isAnyOrder: force, allowsSmaller: allowSmaller, ...provenance };
     if (step === undefined) {
       const run = { bucket, key: prefixBelow(key) };
       return each === undefined
@@ -50,11 +67,23 @@ export const checkpointCommit = defineCommand({
   },
 });
 
+function parseNotes(items: readonly string[]): Notes {
+  const notes = new Map<string, string>();
+  for (const item of items) {
+    const [, name, text = ''] = /^([^=]+)=(.*)$/s.exec(item) ?? [];
+    if (name === undefined) throw invalid(`write a note as NAME=TEXT, not as ${printLine(item)}`);
+    if (notes.has(name)) throw invalid(`the note ${printLine(name)} is given twice; give it once`);
+    notes.set(name, text);
+  }
+  return Object.fromEntries(notes);
+}
+
 /** Returns the URL of the checkpoint. */
-async function commit({ client, bucket, output }: Session, request: CommitRequest): Promise<string> {
+async function commit({ client, bucket, output }: Session, request: ClientCommit): Promise<string> {
   const { checkpoint, isWritten, warnings } = await client.commitCheckpoint(bucket, request);
-  const { url, step, files, bytes } = checkpoint;
-  const what = `${printLine(url)} as step ${step}: ${counted(files, 'file')}, ${printBytes(bytes)}`;
+  const { url, step, files, bytes, data } = checkpoint;
+  const from = data === undefined ? '' : `, trained on ${data.map((each) => each.url).join(', ')}`;
+  const what = `${printLine(url)} as step ${step}: ${counted(files, 'file')}, ${printBytes(bytes)}${from}`;
   output.value(
     { ...checkpoint, isWritten, warnings },
     () => `${isWritten ? 'Committed' : 'Already committed'} ${what}\n`,

@@ -79,6 +79,24 @@ const columns: readonly Column<ListedCheckpoint>[] = [
   { head: 'RULE', cell: ({ keptBecause }) => (keptBecause ? `keep: ${keepReasons[keptBecause]}` : 'delete') },
 ];
 
+const dataColumn: Column<ListedCheckpoint> = {
+  head: 'DATA',
+  cell: ({ data = [] }) => data.map(({ url, state }) => (state === 'present' ? url : `${url} (${state})`)).join(', '),
+};
+
+const notesColumn: Column<ListedCheckpoint> = {
+  head: 'NOTES',
+  // Without the quotes, a text could look like two notes.
+  cell: ({ notes = {} }) =>
+    Object.entries(notes)
+      .map(([name, text]) => `${name}=${/[\s"]/.test(text) ? JSON.stringify(text) : text}`)
+      .join(' '),
+};
+
+function columnsFor(checkpoints: readonly ListedCheckpoint[]): Column<ListedCheckpoint>[] {
+  return [...columns, ...[dataColumn, notesColumn].filter(({ cell }) => checkpoints.some((each) => cell(each) !== ''))];
+}
+
 type RunQuery = CheckpointQuery & { readonly bucket: string };
 
 /** Yields each run with its checkpoints, which begin with the newest commit. */
@@ -102,7 +120,7 @@ export async function* listRuns(client: S3Client, { bucket, ...query }: RunQuery
 export async function printCheckpoints(client: S3Client, query: RunQuery, output: Output) {
   const totals = { runs: 0, found: 0, due: 0, dueBytes: 0, problems: 0 };
   for await (const { run, checkpoints } of listRuns(client, query, { atHome: query.rule !== undefined })) {
-    if (checkpoints.length > 0) output.rows(checkpoints, columns);
+    if (checkpoints.length > 0) output.rows(checkpoints, columnsFor(checkpoints));
     output.value(run, () => describeRun(run));
     const due = checkpoints.filter(({ isDue }) => isDue);
     totals.runs++;

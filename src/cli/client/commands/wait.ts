@@ -26,7 +26,7 @@ const maxPauseMs = 1000;
 
 export const wait = defineCommand({
   name: 'wait',
-  text: 'wait until an object exists, or a checkpoint is committed, and is durable in several sites',
+  text: 'wait until an object exists, or a checkpoint is committed, and is durable in several sites with its data',
   arguments: [{ name: 'object', text: 's3://BUCKET/KEY, or s3://BUCKET/FOLDER/ for a checkpoint' }],
   options: ['siteCount', 'waitTimeoutMs', ...endpointOptionNames],
   run: async (call, context) => {
@@ -118,7 +118,7 @@ async function check(client: S3Client, goal: Goal, options: CallOptions): Promis
   const progress = await findProgress(client, path, options);
   if (progress === undefined || (progress.checkpoint === undefined && !isFolder(path)))
     return await checkObject(client, goal, options);
-  const { checkpoint, siteCount, requiredSites, absentSite } = progress;
+  const { checkpoint, siteCount, requiredSites, absentSite, withData } = progress;
   const wanted = wantedSites({ path, siteCount: goal.siteCount ?? requiredSites }, siteCount);
   if (absentSite !== undefined && wanted === siteCount) {
     const reason = `cannot reach ${wanted} sites, because site ${absentSite} has not returned since the failover`;
@@ -129,7 +129,13 @@ async function check(client: S3Client, goal: Goal, options: CallOptions): Promis
   }
   if (checkpoint === undefined) return 'has not been committed yet';
   if (checkpoint.change !== undefined) return `has changed since its commit: ${checkpoint.change}`;
-  return shortfall(checkpoint.durableIn, wanted) ?? { ...checkpoint, siteCount };
+  if (withData !== undefined && wanted > withData.maxCount)
+    throw new CopysetError('precondition_failed', `${printS3Location(path)} ${withData.problem}`);
+  const lack = shortfall(checkpoint.durableIn, wanted);
+  if (lack !== undefined) return lack;
+  if (withData !== undefined && withData.durableCount < wanted)
+    return `has its data in ${withData.durableCount} of ${counted(wanted, 'site')}`;
+  return { ...checkpoint, durableIn: (withData ?? checkpoint).durableIn, siteCount };
 }
 
 /** An object counts as a plain one if the access key may not list it, or if the server knows no checkpoints. */

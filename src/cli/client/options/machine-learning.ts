@@ -10,6 +10,7 @@ import {
   oneOf,
   path,
   switchValue,
+  type ValueType,
 } from '../../../base/config/value.ts';
 import { dayMs, GiB, KiB, MiB } from '../../../base/units.ts';
 import { defaultGraceMs } from '../../../contracts/checkpoints/contract.ts';
@@ -17,8 +18,22 @@ import { inTopic } from '../../../contracts/options/topics.ts';
 
 const namespaces = list(anyText('NAMESPACE'));
 
+/** Each use of the flag is one item, even if it has commas. An empty one is refused as an unset variable. */
+function repeated(form: string): ValueType<readonly string[]> {
+  const read = (text: string) => {
+    const items = text.split('\n').map((line) => /^\d+ (.+)$/s.exec(line)?.[1]);
+    return items.every((item) => item !== undefined) ? items : undefined;
+  };
+  return { form, read, print: (items) => items.join(' '), repeats: true, isOrdered: true };
+}
+
 export const machineLearningOptions = inTopic('Machine learning', {
   step: optional(integer(0, 10 ** 15 - 1), 'the training step that the checkpoint has saved'),
+  trainingData: {
+    ...optional(repeated('URL'), 'the training data: a read-only fork, or hf://…@REVISION; repeat it for more'),
+    flag: 'data',
+  },
+  note: optional(repeated('NAME=TEXT'), 'a note such as `loss=1.93`, or `NAME=` to remove one; repeat it for more'),
   rollback: option(switchValue, false, 'turn the run back to this step, and give up the higher ones'),
   each: optional(anyText('NAME'), "commit the run's checkpoints that have such names, as in `step-{step}/`"),
   lastFile: optional(anyText('NAME'), 'the file that a save writes after all others, such as `.metadata`'),

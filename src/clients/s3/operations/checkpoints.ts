@@ -3,7 +3,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
-import type { CheckpointRule, CommitRequest, CommitResult } from '../../../contracts/checkpoints/contract.ts';
+import type { CheckpointRule, ClientCommit, CommitResult } from '../../../contracts/checkpoints/contract.ts';
 import type { S3Client, S3SiteOptions } from '../client.ts';
 import type { RequestSender, S3Request } from '../wire/request-sender.ts';
 import type { S3Response } from '../wire/response.ts';
@@ -47,12 +47,13 @@ function explain(cause: unknown): never {
   throw new CopysetError(cause.code, String(cause.details.explanation), { cause, details: cause.details });
 }
 
-function commitQuery(request: CommitRequest): NonNullable<S3Request['query']> {
+function commitQuery(request: ClientCommit): NonNullable<S3Request['query']> {
   const target = { 'copyset-commit': '', prefix: request.path };
   if ('isCopied' in request) return { ...target, copied: 'true', etags: request.etags };
-  const { step, isRollback, expected, lastFile, isAnyOrder, allowsSmaller } = request;
+  const { step, isRollback, expected, lastFile, isAnyOrder, allowsSmaller, data, notes } = request;
   const flags = { rollback: isRollback, 'any-order': isAnyOrder, 'allow-smaller': allowsSmaller || undefined };
-  const fields = { step, ...expected, 'last-file': lastFile, ...flags };
+  const provenance = { data: data && JSON.stringify(data.urls), hub: data?.hub, notes: notes && JSON.stringify(notes) };
+  const fields = { step, ...expected, 'last-file': lastFile, ...flags, ...provenance };
   return { ...target, ...Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, value?.toString()])) };
 }
 

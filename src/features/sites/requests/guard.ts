@@ -170,6 +170,8 @@ export function guardCheckpoints(deps: GuardDependencies, checkpoints: Checkpoin
     },
     // The rules are a setting of the bucket, and `headBucket` has been guarded at the start of the request.
     listCheckpointRules: checkpoints.listCheckpointRules,
+    // The question is what this site has, and a job reads its data from the same copy.
+    findData: checkpoints.findData,
   };
 }
 
