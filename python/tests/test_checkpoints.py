@@ -1,3 +1,4 @@
+import json
 import subprocess
 import sys
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -200,3 +201,40 @@ def test_keep_changes_nothing_but_its_own_mark(run, s3, bucket, file, add_rule):
     copyset.keep(url, off=True)
     assert copyset.checkpoints(run) == before
     assert s3.get_object_tagging(**target)["TagSet"] == [{"Key": "team", "Value": "a"}]
+
+
+def test_a_commit_has_data_and_notes(s3, bucket, run, write, monkeypatch, tmp_path):
+    monkeypatch.setenv("HF_ENDPOINT", f"https://example.com/_hf/{bucket}")
+    hub, commit_id = "datasets/team/texts/.hub", "a" * 40
+    document = {"format": 1, "createdAt": "2027-01-01T00:00:00.000Z", "branches": [], "tags": []}
+    document["tags"].append({"name": "v1", "commit": commit_id})
+    s3.put_object(Bucket=bucket, Key=f"{hub}/repository.json", Body=json.dumps(document))
+    commit = {"format": 1, "id": commit_id, "title": "Empty", "createdAt": document["createdAt"], "files": []}
+    s3.put_object(Bucket=bucket, Key=f"{hub}/commits/{commit_id}.json", Body=json.dumps(commit))
+    data = "hf://datasets/team/texts@v1"
+
+    write("step-1/shard")
+    with pytest.raises(copyset.Refused, match="--read-only"):
+        copyset.commit(f"{run}/step-1/", step=1, data=f"s3://{bucket}/train/")
+    for wrong in ({"data": 3}, {"notes": {"losses": [1, 2]}}):
+        with pytest.raises(ValueError, match="must be"):
+            copyset.commit(f"{run}/step-1/", step=1, **wrong)
+    saved, notes = Future(), {"loss": 1.93, "why": 'ü & "+"', "absent": None}
+    committed = copyset.commit(f"{run}/step-1/", step=1, data=data, notes=notes, after=saved)
+    notes["loss"] = 0
+    saved.set_result(None)
+    committed.result()
+    (tmp_path / "shard").write_text("data")
+    url = copyset.upload(tmp_path, f"{run}/step-2", step=2, data=[data], notes={"epoch": 1})
+    named = (copyset.Data(f"hf://datasets/team/texts@{commit_id}", "present", bucket),)
+    assert [(each.data, each.notes) for each in copyset.checkpoints(run)] == [
+        (named, {"epoch": "1"}),
+        (named, {"loss": "1.93", "why": 'ü & "+"'}),
+    ]
+    assert copyset.wait(url) == []
+
+    s3.delete_object(Bucket=bucket, Key=f"{hub}/repository.json")
+    with pytest.warns(copyset.ResumeWarning, match="was removed"):
+        assert copyset.latest(run) == url
+    with pytest.raises(copyset.ConfigurationError, match="was removed"):
+        copyset.wait(url)

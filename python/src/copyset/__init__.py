@@ -5,7 +5,7 @@ The endpoint and the credentials come from the standard AWS settings, unless a c
 """
 
 from ._cache import Cache
-from ._checkpoints import Checkpoint, checkpoints, keep, latest
+from ._checkpoints import Checkpoint, Data, checkpoints, keep, latest
 from ._commit import commit
 from ._errors import (
     CannotResume,
@@ -30,6 +30,7 @@ __all__ = [
     "CannotResume",
     "Checkpoint",
     "ConfigurationError",
+    "Data",
     "Error",
     "Lock",
     "LockHeld",

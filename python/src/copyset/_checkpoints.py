@@ -1,9 +1,9 @@
 """Asks the store about the checkpoints that have been committed."""
 
 import warnings
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, Literal
 
@@ -13,6 +13,16 @@ from ._connection import AT_HOME, Connection, connect, parse_url
 from ._errors import CannotResume, Error, Refused, ResumeWarning, Unavailable
 
 _KEEP_TAG = "copyset-keep"
+
+
+@dataclass(frozen=True)
+class Data:
+    """A fork or a revision on which a checkpoint was trained. Read it only if its state in this site is `present`."""
+
+    url: str
+    state: Literal["present", "incomplete", "missing", "replaced", "unknown"]
+    hub: str | None
+    """The bucket that has the revision. It is None for a fork."""
 
 
 @dataclass(frozen=True)
@@ -28,6 +38,8 @@ class Checkpoint:
     durable_in: tuple[str, ...]
     is_due: bool
     kept_because: str | None
+    data: tuple[Data, ...]
+    notes: Mapping[str, str] = field(hash=False)
 
 
 def latest(run: str, *, timeout: float = 60, endpoint_url: str | None = None, profile: str | None = None) -> str | None:
@@ -101,6 +113,8 @@ def _checkpoint_of(row: dict[str, Any]) -> Checkpoint:
         durable_in=tuple(row["durableIn"]),
         is_due=row["isDue"],
         kept_because=row.get("keptBecause"),
+        data=tuple(Data(each["url"], each["state"], each.get("hub")) for each in row.get("data", [])),
+        notes=row.get("notes", {}),
     )
 
 

@@ -19,6 +19,7 @@ from ._deepspeed import redirect_deepspeed
 from ._errors import LockLost, Refused, ResumeWarning, TooSmall
 from ._fences import FENCE_HEADER, inherited_fence
 from ._locks import Lock
+from ._provenance import DataUrls, Notes, query_of
 
 
 @overload
@@ -26,6 +27,8 @@ def commit(
     url: str,
     *,
     step: int,
+    data: DataUrls = ...,
+    notes: Notes = ...,
     rollback: bool = ...,
     allow_smaller: bool = ...,
     after: None = ...,
@@ -39,6 +42,8 @@ def commit(
     url: str,
     *,
     step: int,
+    data: DataUrls = ...,
+    notes: Notes = ...,
     rollback: bool = ...,
     allow_smaller: bool = ...,
     after: Future[Any],
@@ -51,6 +56,8 @@ def commit(
     url: str,
     *,
     step: int,
+    data: DataUrls = None,
+    notes: Notes = None,
     rollback: bool = False,
     allow_smaller: bool = False,
     after: Future[Any] | None = None,
@@ -66,10 +73,13 @@ def commit(
     less than 99 % of the bytes of that one, unless it turns the run back, or `allow_smaller` or the run's rule allows
     that. It raises `LockLost` if `lock` has ended.
 
+    `data` names what the model was trained on: read-only forks as `s3://NAME`, and revisions as `hf://…@REVISION`.
+    `notes` has texts or numbers, which are stored as text. Other data, or more than 2 KiB of notes, raise `Refused`.
+
     With `after`, the call returns a future at once, and commits when that save has succeeded. The future's `result()`
     raises the error of the save or of the commit.
     """
-    save = Save(url, step, rollback, allow_smaller, lock, timeout, endpoint_url, profile)
+    save = Save(url, step, rollback, allow_smaller, lock, timeout, endpoint_url, profile, data=data, notes=notes)
     if after is None:
         return save.commit()
     if not callable(getattr(after, "result", None)):
@@ -104,6 +114,9 @@ class Save:
         timeout: float = 60,
         endpoint_url: str | None = None,
         profile: str | None = None,
+        *,
+        data: DataUrls = None,
+        notes: Notes = None,
     ) -> None:
         self._url = url
         self._bucket, self.path = parse_url(url)
@@ -112,6 +125,7 @@ class Save:
         if not hasattr(step, "__index__") or step < 0:
             raise ValueError(f"step must be a whole number that is not negative, not {step!r}")
         self._step = operator.index(step)
+        self._provenance = query_of(data, notes)
         self._rollback = rollback
         self._allows_smaller = allow_smaller
         self._fence = lock.metadata["copyset-lock"] if lock else inherited_fence(self._bucket)
@@ -168,7 +182,7 @@ class Save:
 
     def commit(self, expected: Mapping[str, int] | None = None) -> str:
         """`expected` has the numbers of `files` and `bytes` that the checkpoint must have."""
-        query = {"copyset-commit": "", "prefix": self.path, "step": self._step, **(expected or {})}
+        query = {"copyset-commit": "", "prefix": self.path, "step": self._step, **self._provenance, **(expected or {})}
         if self._rollback:
             query["rollback"] = "true"
         if self._allows_smaller:

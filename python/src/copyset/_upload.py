@@ -16,6 +16,7 @@ from ._files import File, find_files, in_parallel, send_files
 from ._group import Gather, Group
 from ._listing import LAST_NAMES, is_folder_marker
 from ._locks import Lock
+from ._provenance import DataUrls, Notes
 
 # Orbax gives its files new names in each save, so a job that was killed in an upload must recognize what that left.
 _SENT_TO = "copyset-upload"
@@ -26,6 +27,8 @@ def upload(
     url: str,
     *,
     step: int,
+    data: DataUrls = None,
+    notes: Notes = None,
     rollback: bool = False,
     allow_smaller: bool = False,
     gather: Gather | None = None,
@@ -37,9 +40,9 @@ def upload(
     """Uploads the files below `folder` to `url`, commits them, and returns the URL with a final slash.
 
     It replaces or deletes only files that an earlier commit of this checkpoint lists, or that an earlier upload sent to
-    the same folder. It raises `ValueError` if `url` has any other. `step`, `rollback`, `allow_smaller` and `lock` are
-    those of `commit`. If `url` has a checkpoint, a step that is too low is refused even with `rollback`. That refusal
-    and `TooSmall` come before anything is changed.
+    the same folder. It raises `ValueError` if `url` has any other. `step`, `data`, `notes`, `rollback`,
+    `allow_smaller` and `lock` are those of `commit`. If `url` has a checkpoint, a step that is too low is refused even
+    with `rollback`. That refusal and `TooSmall` come before anything is changed.
 
     Each request is repeated while the store is unavailable, for up to `timeout` seconds.
 
@@ -48,7 +51,7 @@ def upload(
     """
     name, prefix = parse_folder(url)
     url = f"s3://{name}/{prefix}"
-    save = Save(url, step, rollback, allow_smaller, lock, timeout, endpoint_url, profile)
+    save = Save(url, step, rollback, allow_smaller, lock, timeout, endpoint_url, profile, data=data, notes=notes)
     # Each process would delete the shards of the others, and then declare its own to be the whole checkpoint.
     if gather is None and os.environ.get("RANK", "0") not in ("0", "-1"):
         raise ValueError("in a job of several processes, pass `gather`; use gather=list if this one has all the files")

@@ -16,11 +16,12 @@ def wait(
     endpoint_url: str | None = None,
     profile: str | None = None,
 ) -> list[str]:
-    """Waits until a checkpoint is committed, intact and durable. The `url` of a folder ends with a slash.
+    """Waits until a checkpoint is committed, intact and durable, with its data. A folder's `url` ends with a slash.
 
     By default, a checkpoint must be in as many `sites` as its rule says. An object that no commit names must be in all
     sites, and at least two. Returns the names of the sites that have it; a bucket that is not replicated has none.
-    Raises `Timeout` after `timeout` seconds, and `ConfigurationError` if the bucket has too few sites.
+    Raises `Timeout` after `timeout` seconds, and `ConfigurationError` if the bucket has too few sites, or if the
+    checkpoint's data is gone, may not be read, or cannot reach enough of them.
     A checkpoint that needs a site from which the bucket has failed over raises `SiteAbsent` at once.
     """
     bucket, key = parse_url(url)
@@ -60,7 +61,13 @@ def _check(connection: Connection, bucket: str, path: str, sites: int | None) ->
         raise _NotYet("is not committed yet")
     if checkpoint["state"] != "intact":
         raise _NotYet(f"has changed since its commit: {checkpoint['change']}")
-    return _expect_durable(checkpoint["durableIn"], wanted)
+    with_data = progress.get("withData")
+    if with_data and wanted > with_data["maxCount"]:
+        raise ConfigurationError(f"s3://{bucket}/{path} {with_data['problem']}")
+    durable_in = _expect_durable(checkpoint["durableIn"], wanted)
+    if with_data and with_data["durableCount"] < wanted:
+        raise _NotYet(f"has its data in {with_data['durableCount']} of {wanted} sites")
+    return with_data["durableIn"] if with_data else durable_in
 
 
 def _check_object(connection: Connection, bucket: str, key: str, sites: int | None) -> list[str]:

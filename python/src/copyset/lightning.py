@@ -10,6 +10,7 @@ from lightning.pytorch.plugins.io import AsyncCheckpointIO
 from ._checkpoints import parse_folder
 from ._commit import Save, log_too_small
 from ._errors import Error, TooSmall
+from ._provenance import DataUrls, Notes, RunProvenance
 
 __all__ = ["CommitCallback"]
 
@@ -18,14 +19,25 @@ class CommitCallback(Checkpoint):
     """Saves `RUN/step=N.ckpt` and commits it: when a run begins, every `every_n_train_steps`, and when it ends.
 
     It takes the place of `ModelCheckpoint`, and deletes no checkpoint. A failed save or commit stops the training,
-    but a checkpoint that the store refuses as too small is only logged. `allow_smaller` is that of `copyset.commit`.
+    but a checkpoint that the store refuses as too small is only logged. `data`, `notes` and `allow_smaller` are those
+    of `copyset.commit`. `notes` may also be a function of the trainer, which all processes call before each save.
     """
 
-    def __init__(self, run: str, *, every_n_train_steps: int, allow_smaller: bool = False, timeout: float = 60) -> None:
+    def __init__(
+        self,
+        run: str,
+        *,
+        every_n_train_steps: int,
+        data: DataUrls = None,
+        notes: Notes | Callable[[Trainer], Notes] = None,
+        allow_smaller: bool = False,
+        timeout: float = 60,
+    ) -> None:
         if every_n_train_steps < 1:
             raise ValueError(f"every_n_train_steps must be at least 1, not {every_n_train_steps}")
         self._run = "s3://{}/{}".format(*parse_folder(run))
         self._interval = every_n_train_steps
+        self._provenance = RunProvenance(data, notes)
         self._allows_smaller = allow_smaller
         self._timeout = timeout
         self._saved_step = 0
@@ -55,7 +67,8 @@ class CommitCallback(Checkpoint):
             return
         step = trainer.global_step
         url = f"{self._run}step={step}.ckpt"
-        save = Save(url, step, allow_smaller=self._allows_smaller, timeout=self._timeout)
+        data, notes = self._provenance.data, self._provenance.notes_at(trainer)
+        save = Save(url, step, allow_smaller=self._allows_smaller, timeout=self._timeout, data=data, notes=notes)
 
         def prepare() -> bool:
             # A kill between a second save of this step and its commit would spoil the checkpoint to resume from.
@@ -71,7 +84,7 @@ class CommitCallback(Checkpoint):
         try:
             if _in_rank_zero(trainer, prepare):
                 trainer.save_checkpoint(url, weights_only=False)  # This waits for all ranks.
-                _in_rank_zero(trainer, save.commit)
+                _in_rank_zero(trainer, lambda: self._provenance.pin(save.commit(), self._timeout))
             self.best_model_path = url
         except TooSmall as error:
             if trainer.is_global_zero:

@@ -3,6 +3,7 @@
 import os
 import shutil
 import socket
+from collections.abc import Callable
 from typing import Any
 
 from accelerate.utils import gather_object
@@ -13,6 +14,7 @@ from ._checkpoints import keep_best, latest, parse_folder
 from ._commit import log_too_small
 from ._errors import TooSmall
 from ._group import Group
+from ._provenance import DataUrls, Notes, RunProvenance
 from ._upload import upload
 
 __all__ = ["CommitCallback"]
@@ -21,12 +23,22 @@ __all__ = ["CommitCallback"]
 class CommitCallback(TrainerCallback):
     """Uploads each save to `RUN/checkpoint-N/`, and commits it. A failure stops the training in all processes.
 
-    A checkpoint that the store refuses as too small is only logged. `allow_smaller` is that of `copyset.commit`.
+    A checkpoint that the store refuses as too small is only logged. `data`, `notes` and `allow_smaller` are those of
+    `copyset.commit`. `notes` may also be a function of the Trainer's state, which all processes call at each save.
     With `load_best_model_at_end`, the best step so far is marked to be kept.
     """
 
-    def __init__(self, run: str, *, allow_smaller: bool = False, timeout: float = 60) -> None:
+    def __init__(
+        self,
+        run: str,
+        *,
+        data: DataUrls = None,
+        notes: Notes | Callable[[TrainerState], Notes] = None,
+        allow_smaller: bool = False,
+        timeout: float = 60,
+    ) -> None:
         self._run = "s3://{}/{}".format(*parse_folder(run))
+        self._provenance = RunProvenance(data, notes)
         self._allows_smaller = allow_smaller
         self._timeout = timeout
         self._saved_step = 0
@@ -63,9 +75,18 @@ class CommitCallback(TrainerCallback):
         if step > self._saved_step:
             name = f"checkpoint-{step}"
             folder = os.path.join(args.output_dir, name)
-            url, smaller = self._run + name, self._allows_smaller
             try:
-                upload(folder, url, step=step, allow_smaller=smaller, gather=gather_object, timeout=self._timeout)
+                url = upload(
+                    folder,
+                    self._run + name,
+                    step=step,
+                    data=self._provenance.data,
+                    notes=self._provenance.notes_at(state),
+                    allow_smaller=self._allows_smaller,
+                    gather=gather_object,
+                    timeout=self._timeout,
+                )
+                Group(gather_object, self._run).one(lambda: self._provenance.pin(url, self._timeout))
             except TooSmall as error:
                 if state.is_world_process_zero:
                     log_too_small(step, error)

@@ -4,7 +4,7 @@ import type { NamedData } from './provenance.ts';
 /** The states of data in the site that answers, with a text for people. */
 export const dataStates = {
   present: 'is in this site',
-  incomplete: 'is still being copied into this site',
+  incomplete: 'is being copied into this site, or removed',
   missing: 'was removed, or is not in this site',
   replaced: 'is gone, and another bucket has its name',
   unknown: 'cannot be checked with this access key',

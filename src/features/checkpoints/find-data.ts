@@ -65,7 +65,7 @@ async function findFork(
   // A read-only fork gets no object after the change of its record that has finished it.
   const found = { data: { url, forkId: fork.id }, sites: await findSites(kv, bucket, revision, call) };
   if (fork.atMs === undefined || bucket.restore !== undefined) {
-    const problem = `The fork ${url} is still being filled. Wait until its fork or restore command has ended`;
+    const problem = `The fork ${url} is still being filled, or is being removed. Wait until that has ended`;
     return { ...found, state: 'incomplete', problem };
   }
   const problem = fork.prefix.startsWith(prefix) ? undefined : `${given} is only a part of a fork. Name ${url}`;
