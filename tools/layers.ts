@@ -468,6 +468,13 @@ export const modules: Readonly<Record<string, Module>> = {
       'It deletes old checkpoints when newer ones are intact and durable.',
     ],
   },
+  'features/forks': {
+    imports: ['store/kv', 'store/catalog', 'store/object', 'store/maintenance', 'store/admin'],
+    purpose: [
+      'Creates a bucket with the objects that another one had at one moment, without copying their data.',
+      'It also removes read-only forks.',
+    ],
+  },
   'server/options': {
     imports: [
       'store/startup',
@@ -514,6 +521,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'features/events',
       'features/targets',
       'features/checkpoints',
+      'features/forks',
       'server/options',
     ],
     purpose: ['Starts and stops one process.', 'It owns the listeners, the data threads and monitoring.'],

@@ -1,4 +1,5 @@
 /** Starts a server: its monitoring, its store, its features and its listeners. They stop in the reverse order. */
+
 import { hostname } from 'node:os';
 import { startLocalAdmin } from '../api/admin/http/server.ts';
 import { parseLifecycleRules } from '../api/s3/lifecycle.ts';
@@ -11,9 +12,11 @@ import { version } from '../base/version.ts';
 import { type BackendSettings, backendOf } from '../clients/balancer/backend.ts';
 import { startCatalogCopies } from '../features/backup/catalog-copy/start.ts';
 import { comparedBackupKey, startBackups } from '../features/backup/start.ts';
+import { findCheckpointsUsing } from '../features/checkpoints/fork-users.ts';
 import { startCheckpoints } from '../features/checkpoints/start.ts';
 import { createEdges, reportEdges } from '../features/edge/site/start.ts';
 import { startEvents } from '../features/events/start.ts';
+import { startForks } from '../features/forks/start.ts';
 import { startHub } from '../features/hub/start.ts';
 import { startHubCleanup } from '../features/hub/start-cleanup.ts';
 import { type SharedListener, startSitesFeature } from '../features/sites/start.ts';
@@ -137,6 +140,11 @@ async function startInto(
     keyShares,
     rivals,
     startCheckpoints(host),
+    startForks(host, {
+      store: servicesOf({ storage, sites }).store,
+      sites: sites.replication,
+      findCheckpoints: (forkId, options) => findCheckpointsUsing(storage.context, forkId, options),
+    }),
     ...store.watchBuckets(host),
   ] as const;
   const serviceDeps: ServiceDependencies = {

@@ -1,9 +1,11 @@
 /** The buckets. A user who may not list them sees the places that the policies name, and can type a name. */
+
 import { Anchor, Button, Group, Text, TextInput } from '@mantine/core';
 import { Database, Folder, Plus } from 'lucide-react';
 import { type ReactNode, useState } from 'react';
 import { Link, useLocation } from 'wouter';
 import { sh } from '../../../src/base/shell.ts';
+import { describeFork } from '../../../src/clients/terminal/describe-fork.ts';
 import { printBytes, printCount, printLine } from '../../../src/clients/terminal/print.ts';
 import type { BucketStatus } from '../../../src/contracts/admin/contract.ts';
 import { callAdmin } from '../../api/admin.ts';
@@ -40,7 +42,7 @@ export function BucketList() {
   );
 }
 
-type Named = Pick<BucketStatus, 'name' | 'createdAtMs'>;
+type Named = Pick<BucketStatus, 'name' | 'createdAtMs' | 'fork'>;
 
 function BucketTable<Row extends Named>(props: {
   readonly prefix: string;
@@ -51,7 +53,16 @@ function BucketTable<Row extends Named>(props: {
   const columns: readonly Column<Row>[] = [
     {
       head: 'Bucket',
-      cell: ({ name }) => <PlaceLink href={hrefOf(name)} icon={<Database size={16} aria-hidden />} text={name} />,
+      cell: ({ name, fork }) => (
+        <>
+          <PlaceLink href={hrefOf(name)} icon={<Database size={16} aria-hidden />} text={name} />
+          {fork && (
+            <Text size="xs" c="dimmed">
+              {describeFork(fork)}
+            </Text>
+          )}
+        </>
+      ),
     },
     ...props.details,
     { head: 'Created', cell: ({ createdAtMs }) => <Ago ms={createdAtMs} />, right: true },

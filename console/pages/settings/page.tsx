@@ -1,8 +1,10 @@
 /** All settings of a bucket. Each one appears only if the user may read it. */
+
 import { Text } from '@mantine/core';
 import { Lock, SearchX } from 'lucide-react';
 import { useLocation, useParams } from 'wouter';
 import { sh } from '../../../src/base/shell.ts';
+import { isRemovedWhole } from '../../../src/contracts/admin/fork-service.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { useBucket, useBuckets, useDocument } from '../../api/buckets.ts';
 import { isDenied } from '../../api/request.ts';
@@ -14,6 +16,7 @@ import { Page } from '../../ui/page.tsx';
 import { Breadcrumbs } from '../objects/breadcrumbs.tsx';
 import { Cors, Policy } from './access.tsx';
 import { CheckpointRules } from './checkpoints.tsx';
+import { DeleteFork, ForkOrigin } from './fork.tsx';
 import { Lifecycle } from './lifecycle.tsx';
 import { Placement, Quota } from './placement.tsx';
 import { Encryption, ObjectLock, Versioning } from './protection.tsx';
@@ -34,6 +37,7 @@ export function SettingsPage() {
       ) : (
         <>
           <div className="card settings">
+            {status?.fork && <ForkOrigin fork={status.fork} />}
             {status && <Placement status={status} />}
             {status && <Replication status={status} />}
             {status && <Quota status={status} />}
@@ -50,7 +54,11 @@ export function SettingsPage() {
             <Cors bucket={bucket} />
           </div>
           <div className="card settings">
-            <DeleteBucket bucket={bucket} />
+            {status?.fork && isRemovedWhole(status.fork) ? (
+              <DeleteFork bucket={bucket} />
+            ) : (
+              <DeleteBucket bucket={bucket} />
+            )}
           </div>
           {isDenied(versioning.error) && (
             <div className="no-settings">

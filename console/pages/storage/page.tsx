@@ -22,6 +22,8 @@ const storageJobs: readonly JobKind[] = [
   'repair',
   'move',
   'quota-count',
+  'fork',
+  'fork-removal',
   'hub-cleanup',
   'drain',
   'retire',

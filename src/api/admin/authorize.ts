@@ -13,7 +13,7 @@ import type { RequestContext } from '../../contracts/policy/action.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { decide, isFullAdministrator } from '../../store/access/decide.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
-import { missingPermission, visibleReply } from './object-names.ts';
+import { missingPermission, rightsIn, visibleReply } from './object-names.ts';
 
 type Sender = {
   readonly identity: Exclude<Identity, { readonly kind: 'anonymous' }>;
@@ -54,6 +54,7 @@ export function rightsOf(sender: Sender & { readonly requireAllowedPaths: Requir
       return keyChanges.includes(call.name) ? confineToOwnKeys(call, sender, options) : call.input;
     },
     show: (name, reply, options) => visibleReply(name, reply, sender, options),
+    rightsIn: (bucket, options) => rightsIn(bucket, sender, options),
   };
 }
 

@@ -1,8 +1,9 @@
 /** Keeps the admin API from showing a caller more names of objects than the S3 API would. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { isCopysetError } from '../../base/errors.ts';
+import { isCopysetError, unlessNotFound } from '../../base/errors.ts';
 import type { Finding, JobKind, JobProgress } from '../../base/jobs/job-progress.ts';
+import type { BucketRights } from '../../contracts/admin/bucket-rights.ts';
 import type { AdminCall } from '../../contracts/admin/caller.ts';
 import { causesOf } from '../../contracts/admin/causes.ts';
 import type { ObjectPath, StoreStatus } from '../../contracts/admin/contract.ts';
@@ -19,9 +20,10 @@ import {
   type Resource,
   withValues,
 } from '../../contracts/policy/action.ts';
+import { isTagKey, tagValue } from '../../contracts/policy/tag-keys.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { decide } from '../../store/access/decide.ts';
-import type { AccessOf } from '../s3/bucket-policies.ts';
+import { type AccessOf, ownerOnly } from '../s3/bucket-policies.ts';
 
 export type Viewer = { readonly identity: Identity; readonly context: RequestContext; readonly accessOf: AccessOf };
 
@@ -91,12 +93,37 @@ type Question = {
   readonly action: Action;
   readonly resource: Resource & { readonly bucket: string };
   readonly prefix?: ConditionValues['s3:prefix'];
+  readonly tags?: ConditionValues['existingTags'];
 };
 
-async function may(viewer: Viewer, { action, resource, prefix }: Question, options: CallOptions): Promise<boolean> {
-  const { policy, isRootOnly } = await viewer.accessOf(resource.bucket, options);
-  const context = withValues(viewer.context, (key) => (key === 's3:prefix' ? prefix : viewer.context(key)));
-  return !isRootOnly && decide(viewer.identity, action, { resource, policy, context }) === 'allow';
+async function may(viewer: Viewer, question: Question, options: CallOptions): Promise<boolean> {
+  return allows(viewer, await viewer.accessOf(question.resource.bucket, options), question);
+}
+
+function allows(
+  { identity, context: own }: Viewer,
+  access: Awaited<ReturnType<AccessOf>>,
+  question: Question,
+): boolean {
+  const { action, resource, prefix, tags } = question;
+  const context = withValues(own, (key) => {
+    if (isTagKey(key)) return tagValue(key, { existingTags: tags });
+    return key === 's3:prefix' ? prefix : own(key);
+  });
+  return !access.isRootOnly && decide(identity, action, { resource, policy: access.policy, context }) === 'allow';
+}
+
+/** See `RightsIn`. */
+export async function rightsIn(bucket: string, viewer: Viewer, options: CallOptions): Promise<BucketRights> {
+  const access = (await viewer.accessOf(bucket, options).catch(unlessNotFound)) ?? ownerOnly;
+  // A job may ask about millions of objects, so each decision gets its own budget of steps.
+  const unbudgeted: Viewer = { ...viewer, context: (key) => viewer.context(key) };
+  const ask = (question: Question) => allows(unbudgeted, access, question);
+  return {
+    mayCreate: () => ask({ action: 's3:CreateBucket', resource: { bucket } }),
+    mayList: (prefix) => ask({ action: 's3:ListBucket', resource: { bucket }, prefix }),
+    mayRead: ({ key, tags }) => ask({ action: 's3:GetObject', resource: { bucket, key }, tags }),
+  };
 }
 
 /** Resolves with whether the viewer may list the whole bucket, or with undefined if there is no such bucket. */

@@ -192,7 +192,7 @@ const codesWithSafeMessages: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 /** The messages of errors with these values of `details.what` are safe, too. */
-const safeSubjects: ReadonlySet<unknown> = new Set(['replicated', 'lock', 'edge', 'hub']);
+const safeSubjects: ReadonlySet<unknown> = new Set(['replicated', 'lock', 'edge', 'hub', 'fork']);
 
 /** Messages that replace the general text of the S3 code for these errors of the store. */
 const texts: Readonly<Partial<Record<ErrorCode, string>>> = {

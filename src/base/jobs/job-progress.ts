@@ -5,6 +5,8 @@ export type JobKind =
   | 'repair'
   | 'move'
   | 'quota-count'
+  | 'fork'
+  | 'fork-removal'
   | 'hub-cleanup'
   | 'drain'
   | 'retire'

@@ -41,7 +41,7 @@ function showAsText(
     const staysVisible = progress.state !== 'running' || (!terminal.errIsTerminal && isNews);
     const text = withVolumeNames(describeProgress(progress), volumes);
     if (staysVisible) output.note(text);
-    else output.progress(['move', 'warmup'].includes(progress.kind) ? `${barOf(tenth)} ${text}` : text);
+    else output.progress(['move', 'warmup', 'fork'].includes(progress.kind) ? `${barOf(tenth)} ${text}` : text);
     shownTenth = tenth;
     shownReason = progress.waitsFor;
   };

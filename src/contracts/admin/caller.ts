@@ -1,6 +1,8 @@
 /** Identifies and authorizes callers of the admin API. `admin-service` implements these types for access keys. */
+
 import type { IncomingMessage } from 'node:http';
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { RightsIn } from './bucket-rights.ts';
 import type { Input, OperationName } from './operations.ts';
 
 /** Identifies the sender of a request, without trusting it yet. */
@@ -19,6 +21,7 @@ export type Authenticated = {
   readonly authorize: Authorize;
   /** Returns what the caller may see of a reply or a streamed item, or undefined. By default it sees everything. */
   readonly show?: (name: OperationName, reply: unknown, options: CallOptions) => Promise<unknown>;
+  readonly rightsIn?: RightsIn;
 };
 
 /** `bodySha256` is the hash of the input as it was sent, in hex. */

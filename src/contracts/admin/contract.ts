@@ -26,6 +26,7 @@ import type { DateService, UnconfirmedDate } from './date-service.ts';
 import type { EarlyWarnings } from './early-warnings.ts';
 import type { EdgeService, EdgeStatus } from './edge-service.ts';
 import type { EncryptionService, EncryptionStatus } from './encryption-service.ts';
+import type { ForkService, ForkStatus } from './fork-service.ts';
 import type { FrontStatus } from './front-status.ts';
 import type { GroupService, GroupStatus } from './group-service.ts';
 import type { HubService } from './hub-service.ts';
@@ -237,6 +238,8 @@ export type BucketStatus = {
   readonly objectLock?: ObjectLockSetting | undefined;
   /** The default encryption of new objects, if there is one. */
   readonly encryption?: 'sse-s3' | 'sse-kms' | undefined;
+  /** Undefined unless the bucket began as a fork. */
+  readonly fork?: ForkStatus | undefined;
 };
 
 export type BucketSettings = Partial<Pick<BucketStatus, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;
@@ -367,6 +370,7 @@ export type AdminService = CatalogService &
   DateService &
   EncryptionService &
   EdgeService &
+  ForkService &
   GroupService &
   ReplicationService &
   RoleService &

@@ -219,6 +219,12 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     input: { bucket, configuration: maybeText, withinMs: whole(0) },
   },
   removeBucket: { ...change, summary: 'Delete an empty bucket', input: { bucket } },
+  forkBucket: {
+    ...job,
+    summary: 'Create a bucket with the objects under a prefix; also needs the S3 permissions to copy them',
+    input: { bucket, prefix: text, name: bucket, isReadOnly: flag },
+  },
+  removeFork: { ...job, summary: 'Delete a read-only fork with its objects', input: { bucket, force: flag } },
 
   replicateBucket: {
     ...change,

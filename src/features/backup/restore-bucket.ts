@@ -175,7 +175,7 @@ async function savedCode({ kv }: ObjectContext, saved: BucketRecord, options: Ca
 }
 
 /** A new bucket gets this store's default number of copies, because its disks may be different. */
-function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name }: BucketTask): BucketRecord {
+function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name, prefix }: BucketTask): BucketRecord {
   const { sites } = saved;
   const settings = settingsUnder(name, saved);
   // A replicated bucket returns as an independent one. Its versions still have epochs, and a key may have conflicts.
@@ -199,6 +199,8 @@ function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name }: B
     ...settings,
     lifecycle,
     checkpointRules,
+    // A part of a fork must not pass for the data that a checkpoint names.
+    fork: saved.fork?.prefix.startsWith(prefix) === true ? saved.fork : undefined,
     id: newId<BucketId>(random),
     name,
     sites: independent,

@@ -1,6 +1,12 @@
 import { CopysetError } from '../../base/errors.ts';
 import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
-import { type BucketRecord, bucketCodec, bucketRange, classOf } from '../../store/catalog/records/bucket.ts';
+import {
+  type BucketRecord,
+  bucketCodec,
+  bucketRange,
+  classOf,
+  isPartialFork,
+} from '../../store/catalog/records/bucket.ts';
 import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
 import { isReplicated, mayLackVersions } from '../../store/catalog/replicated.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
@@ -109,11 +115,12 @@ export async function restoreObjects(
   };
 }
 
-/** Returns all buckets of the snapshot, or the named one. */
+/** Returns all buckets of the snapshot, or the named one. A fork that was being filled or removed does not count. */
 export async function chooseBuckets(records: Records, { bucket, signal }: RestoreOptions): Promise<BucketRecord[]> {
-  const all = await Array.fromAsync(records.existing(bucketRange, { signal }), ({ value }) =>
+  const saved = await Array.fromAsync(records.existing(bucketRange, { signal }), ({ value }) =>
     bucketCodec.decode(value),
   );
+  const all = saved.filter((each) => !isPartialFork(each));
   const chosen = all.filter(({ name }) => name === (bucket ?? name));
   if (chosen.length > 0 || bucket === undefined) return chosen;
   const names = all.map(({ name }) => name).join(', ');

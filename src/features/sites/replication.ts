@@ -280,6 +280,10 @@ export type Replication = {
    * `already_exists` if this site serves a bucket of that name, and with `request.invalid` if only its partner does.
    */
   readonly addBucket: (bucket: BucketRecord, options?: CallOptions & { readonly staysHere?: boolean }) => Promise<void>;
+  /** Gives a finished fork the sites of its source, unless it has got roles already. Rejects as `replicate` does. */
+  replicateFork(bucket: BucketRecord, options: CallOptions): Promise<void>;
+  /** Rejects if the bucket's roles would keep this site from deleting it once it is empty. */
+  requireDeletable(bucket: BucketRecord, options: CallOptions): Promise<void>;
   /** Says in a sentence why a bucket that needs the partner as its standby cannot get it. It changes nothing. */
   whyUnprotected(bucket: BucketRecord, options?: CallOptions): Promise<string | undefined>;
   /**

@@ -63,6 +63,7 @@ import type { PartnerOptions, Replication, ReplicationLimits, ReplicationOptions
 import { Availability } from './requests/availability.ts';
 import { answerForwarded, forwardToHomes, refuseWhileStarting } from './requests/forward.ts';
 import { type GuardDependencies, guardCheckpoints, guardKeys, guardStore } from './requests/guard.ts';
+import { requireDeletable } from './requests/pair-buckets.ts';
 import { PairKeys } from './requests/pair-keys.ts';
 import { Announcer } from './requests/standby/announcer.ts';
 import { sendDataFirst } from './requests/standby/data-first.ts';
@@ -78,6 +79,7 @@ import { serveCopies } from './roles/copies.ts';
 import { serveDeletions } from './roles/delete-bucket.ts';
 import { servePresence } from './roles/enable-object-lock.ts';
 import { followGroup, lossesWithout } from './roles/follow-group.ts';
+import { replicateFork } from './roles/fork-sites.ts';
 import { servePreviews } from './roles/lost-in-move.ts';
 import { serveMoves } from './roles/move-home.ts';
 import { serveAnnouncements } from './roles/names/confirm-bucket.ts';
@@ -383,6 +385,8 @@ export function startReplication(options: ReplicationDependencies): Replication 
     addBucket: async (bucket, { staysHere, ...call } = {}) => {
       await createBucket(deps, { bucket, staysHere }, call);
     },
+    replicateFork: (bucket, call) => replicateFork(deps, bucket, call),
+    requireDeletable: (bucket, call) => requireDeletable(deps, bucket, call),
     whyUnprotected: (bucket, call = {}) => whyUnprotected(deps, bucket, call),
     compareKeys: (site, call = {}) =>
       deps.keys.compare(site, call).catch((error: unknown) => throwIfBug(error) ?? deps.keys.lastWith(site)),

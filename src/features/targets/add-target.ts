@@ -1,4 +1,5 @@
 /** Checks a target that is new or comes from another site, and stores a new one. */
+
 import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
@@ -9,6 +10,7 @@ import { refuseUnexpandedPath } from '../../contracts/options/unexpanded.ts';
 import { checkKey } from '../../contracts/s3/names.ts';
 import { newId } from '../../contracts/storage/ids.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
+import { refusePartialFork } from '../../store/catalog/forks.ts';
 import { allTargets, type TargetRecord, targetCodec, targetKey } from '../../store/catalog/records/attachment.ts';
 import { asRead, collectRecords, scanRecords } from '../../store/catalog/stored.ts';
 import { parallelSystemCalls } from './copier.ts';
@@ -30,7 +32,9 @@ export async function addTarget(
   const { name, bucket, url, prefix = '', deletes = false, overwrites = false, bytesPerSecond } = input;
   if (prefix !== '') checkKey(prefix);
   if (url.startsWith('/')) refuseUnexpandedPath(url);
-  const { id: bucketId, encryption } = (await findBucket(kv, bucket, options)).record;
+  const { record } = await findBucket(kv, bucket, options);
+  refusePartialFork(record);
+  const { id: bucketId, encryption } = record;
   const encrypted = input.plainText ? ('plain-text' as const) : ('encrypted' as const);
   if (encryption !== undefined && !input.plainText && locate(url).kind !== 's3')
     throw new CopysetError('request.invalid', `Bucket ${bucket} is encrypted, but files would hold plain text`, {

@@ -12,6 +12,7 @@ import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';
 import type { BucketId, BucketIds } from '../../contracts/storage/ids.ts';
 import type { Commit, Expectation, Kv } from '../kv/kv.ts';
+import { refuseFrozenFork } from './forks.ts';
 import { planKeptBucket } from './kept.ts';
 import { appLocksIn } from './records/app-lock.ts';
 import {
@@ -19,6 +20,7 @@ import {
   bucketCodec,
   bucketKey,
   bucketRange,
+  isPartialFork,
   listedBucketDecoder,
   tracksUsage,
 } from './records/bucket.ts';
@@ -172,13 +174,7 @@ export async function removeBucket(
       const isAgreed = bucket.record.id === deleting?.id && bucket.record.sites?.isDeleting === true;
       if (deleting !== undefined && !isAgreed)
         throw new CopysetError('site.not_home', `The deletion of bucket ${name} was cancelled; try again`);
-      if (isReplicated(bucket.record) && !isAgreed)
-        throw new CopysetError(
-          'not_empty',
-          `bucket ${name} is replicated; run ${cmd`copyset bucket replicate ${name} --stop`} before you delete it. ` +
-            'If its objects were deleted by mistake, `copyset undo` in a replica brings them back',
-          { details: { what: 'replicated' } },
-        );
+      if (isReplicated(bucket.record) && !isAgreed) throw stillReplicated(name);
       // The home has checked the quota and the locks before it agreed, and a standby's copies of locks never expire.
       await (isAgreed ? requireEmpty : requireRemovable)(kv, bucket.record, options);
       const locks = isAgreed ? [] : [await requireNoLocks(kv, bucket.record, options)];
@@ -198,9 +194,19 @@ export async function removeBucket(
   await removeUploadsOf(kv, id, { ...options, limit: maxRemovedUploads }).catch(throwIfBug);
 }
 
+export function stillReplicated(name: string): CopysetError {
+  return new CopysetError(
+    'not_empty',
+    `bucket ${name} is replicated; run ${cmd`copyset bucket replicate ${name} --stop`} before you delete it. ` +
+      'If its objects were deleted by mistake, `copyset undo` in a replica brings them back',
+    { details: { what: 'replicated' } },
+  );
+}
+
 /** Rejects if the bucket has a quota or any version. */
 export async function requireRemovable(kv: Kv, bucket: BucketRecord, options: CallOptions): Promise<void> {
   const { name } = bucket;
+  if (!isPartialFork(bucket)) refuseFrozenFork(bucket);
   if (tracksUsage(bucket))
     throw new CopysetError(
       'request.invalid',

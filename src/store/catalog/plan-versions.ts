@@ -2,15 +2,18 @@
  * Plans every write and every delete of a version's record. The caller says what changes and why. The table `causes`
  * says what is checked, and which other records change in the same commit.
  */
+import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { type EventCause, eventPuts } from './events.ts';
+import { refuseFrozenFork } from './forks.ts';
 import { breaksCompliance, refuseLocked } from './object-lock.ts';
 import { planUsage } from './quotas.ts';
-import { type BucketRecord, tracksUsage } from './records/bucket.ts';
+import { type BucketRecord, isPartialFork, tracksUsage } from './records/bucket.ts';
 import {
   type Content,
+  inBucket,
   siteNumberOf,
   tombstoneKey,
   tombstonePut,
@@ -65,9 +68,14 @@ const causes = {
   rejoin: { locks: 'none', usage: 'count', tombstones: 'none', events: false, keys: true, ids: 'given' },
   /** An operator discards a version that was set aside. */
   discard: { locks: 'all', usage: 'count', tombstones: 'none', events: false, keys: false, ids: 'given' },
+  /** A fork is removed with its objects. */
+  forkRemoval: { locks: 'all', usage: 'count', tombstones: 'create', events: false, keys: false, ids: 'new' },
 } as const satisfies Record<string, Rules>;
 
 export type Cause = keyof typeof causes;
+
+/** The other causes reproduce a fork as it is elsewhere, or remove it whole. */
+const refusedInFrozenForks: readonly Cause[] = ['request', 'writeBack'];
 
 /** The record of one version before and after a commit. Both are missing if only a tombstone arrives. */
 export type RecordChange = {
@@ -111,7 +119,7 @@ export type VersionPlan = {
 /**
  * Returns the operations that make the changes. They expect every record that they replace or remove. The commit must
  * also expect that `bucket` is unchanged, and must not be made while the bucket's writes are paused.
- * Rejects with `object.locked` or, for a full quota, with `request.too_large`.
+ * Rejects with `object.locked`, with `access.denied` in a read-only fork, or with `request.too_large` for a full quota.
  */
 export async function planVersions(
   kv: Kv,
@@ -121,6 +129,7 @@ export async function planVersions(
 ): Promise<VersionPlan> {
   const { changes, stamps, endedUploadBytes = 0 } = request;
   const rules: Rules = causes[request.cause];
+  if (refusedInFrozenForks.includes(request.cause)) refuseFrozenFork(bucket);
   checkLocks(rules, bucket, request);
   const added = changes.flatMap(({ after }) => after ?? []);
   const removed = changes.flatMap(({ before }) => before?.record ?? []);
@@ -218,4 +227,43 @@ export function planRewrite(
 ): Omit<VersionPlan, 'delete'> {
   const value = versionCodec.encode({ ...version.record, ...fields });
   return { expect: [unchanged(version)], put: [{ key: version.key, value }] };
+}
+
+/** The catalog key of a version in a fork or in its source, with its record. Without a record, the version is gone. */
+export type ForkChange = { readonly key: Uint8Array; readonly value?: Uint8Array };
+
+/** A fork has no versioning, and its copies keep nothing that belongs to the source's bucket. */
+const ofForkedVersion = {
+  isNull: true,
+  homeEpoch: 0,
+  acl: undefined,
+  lock: undefined,
+  changeCount: undefined,
+  parentStamp: undefined,
+  parentSite: undefined,
+  maxNullStamp: undefined,
+  undoOf: undefined,
+  uploadId: undefined,
+} satisfies Partial<VersionRecord>;
+
+/**
+ * Plans to repeat changes in a fork that is being filled. Such a bucket has no other writer, and no quota, lock,
+ * replica or webhook, so only the use of master keys is recorded. The commit must expect that `fork` is unchanged.
+ */
+export async function planForkChanges(
+  kv: Kv,
+  fork: BucketRecord,
+  changes: readonly ForkChange[],
+  options: CallOptions,
+): Promise<VersionPlan> {
+  assert(isPartialFork(fork) && !tracksUsage(fork) && !isReplicated(fork), 'no rule applies to a fork that is filled');
+  const copies = changes.flatMap(({ key, value }) =>
+    value === undefined ? [] : { key, version: { ...versionCodec.decode(value), ...ofForkedVersion } },
+  );
+  const versions = copies.map(({ version }) => version);
+  return {
+    expect: await recordKeyUse(kv, versions, options),
+    put: copies.map(({ key, version }) => ({ key: inBucket(fork.id, key), value: versionCodec.encode(version) })),
+    delete: changes.flatMap(({ key, value }) => (value === undefined ? [inBucket(fork.id, key)] : [])),
+  };
 }

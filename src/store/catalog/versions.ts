@@ -27,6 +27,7 @@ import {
   maxNullStampAfter,
   stillCurrent,
 } from './find-version.ts';
+import { refuseFrozenFork } from './forks.ts';
 import { changedLock, type LockCheck, lockOfNew, removesOnlyAtHome } from './object-lock.ts';
 import { adding, planRewrite, planVersions, removing, replacing, type VersionPlan } from './plan-versions.ts';
 import { endPause, isQuotaError } from './quotas.ts';
@@ -57,6 +58,7 @@ export type Condition = ((current: VersionRecord | undefined) => void) & {
 
 /** Throws unless this site may make the write. Only the home decides conditions, so that they exclude each other. */
 export function requireSiteFor(bucket: BucketRecord, condition: Condition | undefined): void {
+  refuseFrozenFork(bucket);
   if (condition === undefined) requireWriter(bucket);
   else requireHome(bucket);
 }

@@ -18,6 +18,7 @@ import { type BucketId, newId } from '../../contracts/storage/ids.ts';
 import { addBucket, type BucketPlacement, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
 import { testEventPuts } from '../catalog/events.ts';
 import { keepsVersions, mayHaveSeveralNulls } from '../catalog/find-version.ts';
+import { refuseFrozenFork, refusePartialFork } from '../catalog/forks.ts';
 import { listUploads, listVersions } from '../catalog/listing.ts';
 import type { ListingGaps } from '../catalog/listing-gaps.ts';
 import { requireVersioning } from '../catalog/object-lock.ts';
@@ -106,6 +107,8 @@ export async function changeBucket(
   const change = (bucket: BucketRecord) => {
     // Setting a quota fails if the bucket changes meanwhile, so a client could otherwise prevent it.
     refuseIfPaused(bucket, context.stamps.nowMs());
+    // Such rules could never delete anything.
+    if ((rest.lifecycle ?? checkpointRules) !== undefined) refuseFrozenFork(bucket);
     const namespaces = hubNamespaces && {
       hubNamespaces: changedNamespaces(bucket.hubNamespaces ?? noNamespaces, hubNamespaces),
     };
@@ -248,6 +251,7 @@ export async function listObjects(
   options: CallOptions & Charged,
 ): Promise<ListPage> {
   const bucket = (await findBucket(context.kv, bucketName, options)).record;
+  refusePartialFork(bucket);
   // `sync --delete` would take the missing objects for deleted ones. Versions are listed, so the bucket can be emptied.
   if (bucket.restore !== undefined)
     throw new CopysetError(
@@ -267,6 +271,7 @@ export async function listObjectVersions(
   options: CallOptions,
 ): Promise<VersionPage> {
   const bucket = (await findBucket(context.kv, bucketName, options)).record;
+  refusePartialFork(bucket);
   if (query.limit === 0) return { versions: [], commonPrefixes: [], next: undefined };
   const { versions, commonPrefixes, next } = await listVersions(context.kv, bucket, query, options);
   return {

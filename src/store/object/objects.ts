@@ -1,4 +1,5 @@
 /** Operations on objects: put, get, head, delete and tags. */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { checkKey } from '../../contracts/s3/names.ts';
@@ -14,6 +15,7 @@ import {
   keepsVersions,
   stillCurrent,
 } from '../catalog/find-version.ts';
+import { refusePartialFork } from '../catalog/forks.ts';
 import { checkNewLock } from '../catalog/object-lock.ts';
 import { quotaCheck, type SizeLimit } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
@@ -194,6 +196,7 @@ export async function findObject(
   const { versionId, acls } = options;
   checkKey(path.key);
   const bucket = await findBucket(context.kv, path.bucket, options);
+  refusePartialFork(bucket.record);
   const version =
     versionId === undefined
       ? (await findCurrent(context.kv, bucket.record, path.key, options)).current

@@ -6,6 +6,7 @@ import { checkKey } from '../../contracts/s3/names.ts';
 import { newId, type UploadId } from '../../contracts/storage/ids.ts';
 import { planFences } from '../catalog/app-locks.ts';
 import { findBucket } from '../catalog/buckets.ts';
+import { refuseFrozenFork } from '../catalog/forks.ts';
 import { uploadExpiration } from '../catalog/lifecycle/rules.ts';
 import { addUpload, putPart, removeUpload } from '../catalog/parts.ts';
 import { quotaCheck } from '../catalog/quotas.ts';
@@ -69,6 +70,7 @@ export async function createUpload(
   };
   for (let tries = 0; tries < maxAttempts; tries++) {
     const bucket = await findBucket(context.kv, path.bucket, options);
+    refuseFrozenFork(bucket.record);
     requireWriter(bucket.record);
     if (request.fence !== undefined) {
       requireHome(bucket.record);

@@ -18,6 +18,7 @@ import type { TeamPlaces } from '../../../base/teams/team-places.ts';
 import { jsonLine } from '../../../base/text/json-line.ts';
 import { seeChangelog } from '../../../base/text/spelling.ts';
 import { withoutPasswords } from '../../../base/text/without-passwords.ts';
+import type { CallerOptions } from '../../../contracts/admin/bucket-rights.ts';
 import type { Caller, Gate } from '../../../contracts/admin/caller.ts';
 import type { AdminService, JobProgress } from '../../../contracts/admin/contract.ts';
 import { parseInput } from '../../../contracts/admin/input.ts';
@@ -66,7 +67,7 @@ async function serve(server: Server, name: OperationName, { incoming, outgoing }
   outgoing.once('close', () => hungUp.abort());
   const { signal } = hungUp;
   try {
-    const { authorize, show } = await caller.authenticate({ signal });
+    const { authorize, show, rightsIn } = await caller.authenticate({ signal });
     audit.team = caller.source === 'socket' ? caller.who : currentTeam();
     using _ = server.running.take(currentTeam());
     const body = await readBody(incoming);
@@ -75,12 +76,13 @@ async function serve(server: Server, name: OperationName, { incoming, outgoing }
     audit.input = input;
     await audit.begin(signal);
     const visible = async (item: unknown) => (show === undefined ? item : show(name, item, { signal }));
+    const options: CallerOptions = { signal, rightsIn };
     if (operations[name].reply === 'stream') {
-      const isWhole = await stream(service[name as 'scrub'](input, { signal }), outgoing, { signal, audit, visible });
+      const isWhole = await stream(service[name as 'scrub'](input, options), outgoing, { signal, audit, visible });
       server.count?.(name, isWhole ? 'ok' : 'failed');
       return RESPONSE_ALREADY_SENT;
     }
-    const reply = await service[name as 'status'](input, { signal });
+    const reply = await service[name as 'status'](input, options);
     audit.succeeded(reply);
     server.count?.(name, 'ok');
     return json(200, await visible(reply));

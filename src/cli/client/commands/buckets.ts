@@ -1,14 +1,17 @@
 import { bytes, readValue } from '../../../base/config/value.ts';
-import { CopysetError, toCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { type Command, exitCodes } from '../../../clients/terminal/command.ts';
+import { describeFork } from '../../../clients/terminal/describe-fork.ts';
 import { type Column, type Output, printBytes, printCount } from '../../../clients/terminal/print.ts';
 import type {
+  BucketService,
   BucketSettings,
   BucketStatus,
   PlacementProgress,
   UsableSpace,
 } from '../../../contracts/admin/contract.ts';
+import { isRemovedWhole } from '../../../contracts/admin/fork-service.ts';
 import { connectS3, endpointOptionNames } from '../../common/connect-s3.ts';
 import { followProgress } from '../../common/progress.ts';
 import { withHint } from '../../common/report-error.ts';
@@ -16,6 +19,7 @@ import { parseBucket } from '../../common/s3-location.ts';
 import { readVersioning, setVersioning } from '../import/s3-objects.ts';
 import type { Values } from '../options/table.ts';
 import { defineCommand } from '../options/table.ts';
+import { bucketFork } from './fork.ts';
 import { replicationCommands } from './replication.ts';
 
 const sizePrefixes = { exact: '', earlier: '~', 'at least': '>' } as const;
@@ -48,7 +52,13 @@ const optionalColumns: readonly Column<BucketStatus>[] = [
   { head: 'OBJECT LOCK', cell: describeObjectLock },
   { head: 'HOME', cell: ({ sites = [] }) => sites[0] ?? '' },
   { head: 'REPLICATED TO', cell: ({ sites = [] }) => sites.slice(1).join(', ') },
+  { head: 'ORIGIN', cell: describeOrigin },
 ];
+
+function describeOrigin({ fork }: BucketStatus): string {
+  if (fork === undefined) return '';
+  return `${describeFork(fork)}${fork.atMs === undefined ? ' (being filled or removed)' : ''}`;
+}
 
 function describeObjectLock({ objectLock }: BucketStatus): string {
   if (objectLock?.defaultRetention === undefined) return objectLock === undefined ? '' : 'on';
@@ -220,20 +230,36 @@ const bucketVersioning = defineCommand({
 
 const bucketRm = defineCommand({
   name: 'bucket rm',
-  text: 'delete an empty bucket',
+  text: 'delete an empty bucket, or a read-only fork with its objects',
   arguments: [{ name: 'bucket', text: 'name of the bucket' }],
-  options: ['dir', 'json'],
+  options: ['force', 'dir', 'json'],
   question: ({ args: [bucket] }) => `Delete the bucket ${bucket} with its settings?`,
+  previews: () => true,
   async *atStake({ args: [bucket = ''], options: { dir } }, { connect }) {
-    const found = await connect(dir).listBuckets({ prefix: parseBucket(bucket), limit: 1, withoutCounting: true });
-    yield found[0]?.createdAtMs;
+    yield (await findBucket(connect(dir), parseBucket(bucket)))?.createdAtMs;
   },
-  run: async ({ args: [bucket = ''], options }, { connect, output }) => {
-    const removed = await connect(options.dir).removeBucket({ bucket: parseBucket(bucket) });
-    output.value(removed, () => `deleted s3://${removed.name}\n`);
+  run: async ({ args: [name = ''], options: { dir, force } }, context) => {
+    const [bucket, admin] = [parseBucket(name), context.connect(dir)];
+    // A key may delete an empty bucket without being allowed to list the buckets.
+    const unlessDenied = (error: unknown) =>
+      isCopysetError(error, 'access.denied') ? undefined : Promise.reject(error);
+    const fork = (await findBucket(admin, bucket).catch(unlessDenied))?.fork;
+    if (fork !== undefined && isRemovedWhole(fork)) {
+      await context.confirm(`s3://${bucket} is a ${describeFork(fork)}. All its objects will be deleted with it.`);
+      return await followProgress(admin.removeFork({ bucket, force }), context);
+    }
+    await context.confirm();
+    const removed = await admin.removeBucket({ bucket });
+    context.output.value(removed, () => `deleted s3://${removed.name}\n`);
     return exitCodes.ok;
   },
 });
+
+async function findBucket(admin: BucketService, name: string): Promise<BucketStatus | undefined> {
+  return (await admin.listBuckets({ prefix: name, limit: 1, withoutCounting: true })).find(
+    (each) => each.name === name,
+  );
+}
 
 /**
  * Returns the bucket settings that the user gave. The default of the block size option is ignored, because it is meant
@@ -250,6 +276,7 @@ function settingsOf(options: Values<'writeQuorum' | 'bucketBlockBytes' | 'md5Eta
 
 export const bucketCommands: readonly Command[] = [
   bucketCreate,
+  bucketFork,
   bucketLs,
   bucketSet,
   bucketPlacement,

@@ -1,7 +1,9 @@
 /** The buckets that an edge may read. A grant ends with its bucket, and only the operator can give it to another. */
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
+import { refusePartialFork } from '../../../store/catalog/forks.ts';
 import { type BucketGrant, type EdgeRecord, isGranted } from '../../../store/catalog/records/attachment.ts';
 import { type BucketRecord, bucketCodec, bucketKey, lastingIdOf } from '../../../store/catalog/records/bucket.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
@@ -26,6 +28,7 @@ export async function findGrantable(kv: Kv, given: readonly string[], options: C
     const { record } = await findBucket(kv, name, options);
     if (record.isRootOnly === true)
       throw new CopysetError('request.invalid', `Only the root key may read bucket ${name}, so no edge can have it`);
+    refusePartialFork(record);
     buckets.push(record);
   }
   return buckets;

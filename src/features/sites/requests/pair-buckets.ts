@@ -1,9 +1,16 @@
 /** Creates, deletes, finds and lists buckets in a site that may belong to a protected pair; see roles/names. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { isCopysetError } from '../../../base/errors.ts';
-import { allBuckets, type BucketCall, changeBucket, findBucket, placeBucket } from '../../../store/catalog/buckets.ts';
+import {
+  allBuckets,
+  type BucketCall,
+  changeBucket,
+  findBucket,
+  placeBucket,
+  stillReplicated,
+} from '../../../store/catalog/buckets.ts';
 import { type BucketRecord, storedAs } from '../../../store/catalog/records/bucket.ts';
-import { isReplicated, isUnsettled } from '../../../store/catalog/replicated.ts';
+import { isReplicated, isUnsettled, requireHome } from '../../../store/catalog/replicated.ts';
 import { newBucketRecord } from '../../../store/object/buckets.ts';
 import { bucketInfo } from '../../../store/object/info.ts';
 import type { NewBucket, ObjectStore } from '../../../store/object/store.ts';
@@ -87,6 +94,13 @@ async function storeCopyAs({ context }: Dependencies, wanted: BucketRecord, opti
   const call: BucketCall = { ...options, bucketIds: new Map([[name, id]]) };
   await changeBucket(kv, name, (bucket) => ({ ...bucket, blockBytes }), call);
   await placeBucket(kv, name, { placement, stamp: stamps.next().stamp }, call);
+}
+
+/** See `Replication.requireDeletable`. */
+export async function requireDeletable(deps: Dependencies, bucket: BucketRecord, options: CallOptions): Promise<void> {
+  requireHome(bucket);
+  const group = await deps.readGroup(options);
+  if (isReplicated(bucket) && !(group && belongsToPair(bucket, group))) throw stillReplicated(bucket.name);
 }
 
 async function deleteBucket(deps: Dependencies, store: ObjectStore, name: string, options: BucketCall): Promise<void> {

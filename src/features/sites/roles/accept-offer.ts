@@ -82,7 +82,8 @@ export async function acceptOffer(deps: SiteDependencies, offer: Offer, options:
 
 /**
  * Returns this site's record for another site's bucket, without roles. Each site chooses how it stores a bucket, so the
- * copy keeps what an operator has set for the placeholder, or for the deleted bucket that returns.
+ * copy keeps what an operator has set for the placeholder, or for the deleted bucket that returns. A fork is stored like
+ * its source, because only then do the two share their blocks.
  */
 export async function copyOf(
   { context: { kv, bucketDefaults } }: SiteDependencies,
@@ -91,7 +92,8 @@ export async function copyOf(
   options: CallOptions,
 ): Promise<BucketRecord> {
   const { name, id, createdAtMs } = bucket;
-  const earlier = placeholder ?? (await findPredecessor(kv, bucket, options));
+  const source = bucket.fork && (await readRecord(kv, bucketCodec, bucketKey(bucket.fork.bucket), options))?.record;
+  const earlier = placeholder ?? source ?? (await findPredecessor(kv, bucket, options));
   return {
     ...bucketDefaults,
     ...storedAs(earlier ?? bucketDefaults),

@@ -8,7 +8,7 @@ import { requireNoRules } from '../../../contracts/checkpoints/rules.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
 import { isPlaceholder } from '../../../store/catalog/buckets.ts';
 import { removesOnlyAtHome } from '../../../store/catalog/object-lock.ts';
-import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import { type BucketRecord, isPartialFork } from '../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { isReplica, isReplicated, requireHome, sourcesOf } from '../../../store/catalog/replicated.ts';
 import { ask, type GroupView, isMember, isSiteFailure } from '../peers.ts';
@@ -121,6 +121,7 @@ function checkHome(bucket: BucketRecord): void {
   if (bucket.isRootOnly === true) throw refuse('belongs to a rejoin, and cannot be replicated');
   // A restore adds versions with their old ids. If one of them had a tombstone, the replicas would ignore it.
   if (bucket.restore !== undefined) throw refuse('is being restored from a backup. Finish the restore first');
+  if (isPartialFork(bucket) && !isReplicated(bucket)) throw refuse('is a fork that is being filled or removed');
   if (isReplica(bucket)) throw refuse(`has its home in site ${bucket.sites.home}. Run the command there`);
   requireHome(bucket);
 }

@@ -3,6 +3,7 @@
  * has those roles from the start (names/create-bucket.ts). This job protects the others: those from before the pair,
  * restored ones, and those that were beyond the limit. It makes the same change as `copyset bucket replicate`.
  */
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
 import { isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
@@ -13,6 +14,7 @@ import { pairStateOf } from '../protocol/core/change-roles.ts';
 import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { trySetRoles } from './bucket-sites.ts';
+import { inheritedSites } from './fork-sites.ts';
 import { moveHere } from './move-home.ts';
 import { becomeActive } from './sets/active-site.ts';
 import { isReady, membersOf, readPair } from './sets/records.ts';
@@ -90,9 +92,9 @@ async function protect(
   const { name, sites } = bucket;
   const { partner } = group;
   // A standby that an operator has chosen promises that no write goes without it, and the pair keeps that promise.
-  const keepsLostStandby = sites?.standby !== undefined;
+  const keepsLostStandby = sites?.standby !== undefined || bucket.inheritedRoles?.keepsLostStandby === true;
   const roles = { standby: partner, failsOverAutomatically: true, keepsLostStandby, movesToActive: true };
-  const change = { ...roles, sites: [...(sites?.replicas ?? []), partner] };
+  const change = { ...roles, sites: [...(sites?.replicas ?? []), ...inheritedSites(bucket, group), partner] };
   const check = (now: BucketRecord) => {
     if (now.sites?.changeCount !== sites?.changeCount || now.sites?.epoch !== sites?.epoch) throw rolesChanged(name);
   };

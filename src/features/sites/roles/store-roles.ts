@@ -152,7 +152,10 @@ async function planTransition(
   const { record } = stored;
   const { sites: after, rejoins } = transition;
   assertTransition(record.sites, transition);
-  const put: Put[] = [{ key: stored.key, value: bucketCodec.encode({ ...record, sites: after }) }, ...(also.put ?? [])];
+  // An incomplete copy that goes on alone must not pass for the fork that a checkpoint names.
+  const fork = record.sites?.isIncomplete === true && after.replicas.length === 0 ? undefined : record.fork;
+  const value = bucketCodec.encode({ ...record, sites: after, fork, inheritedRoles: undefined });
+  const put: Put[] = [{ key: stored.key, value }, ...(also.put ?? [])];
   const expect = [unchanged(stored), ...(also.expect ?? []), ...(await dropCopiesFor(deps, record, after, options))];
   const fromHome = linkKey(record.id, after.home);
   if (rejoins === true) {

@@ -51,7 +51,7 @@ export function bucketService(
     const sites = isReplicated(bucket) ? sitesOf(bucket.sites) : undefined;
     const settings = { erasure: code && printCode(code), copies, writeQuorum, blockBytes, md5Etags, placement };
     const protection = { objectLock: bucket.objectLock, encryption: bucket.encryption?.kind };
-    return { name, createdAtMs, ...settings, ...size, sites, ...protection };
+    return { name, createdAtMs, ...settings, ...size, sites, ...protection, fork: forkStatusOf(bucket) };
   };
   const read = async (name: string, options?: CallOptions) =>
     statusOf((await findBucket(kv, name, options)).record, maxCountedVersions, options);
@@ -104,6 +104,12 @@ export function bucketService(
       return status;
     },
   };
+}
+
+function forkStatusOf({ fork }: BucketRecord): BucketStatus['fork'] {
+  if (fork === undefined) return undefined;
+  const { id, bucket, prefix, atMs, isReadOnly = false } = fork;
+  return { id, bucket, prefix, atMs, isReadOnly };
 }
 
 /** An invalid quorum is left to `changeBucket`, because --force would not help. */

@@ -1,4 +1,5 @@
 /** Gives buckets more copies when the store has more failure domains, and reports those that still have too few. */
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { cmd, sh } from '../../../base/shell.ts';
@@ -9,7 +10,7 @@ import { isCodedClass } from '../../../contracts/storage/erasure-code.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import { placeBucket } from '../../catalog/buckets.ts';
-import { type BucketRecord, classOf } from '../../catalog/records/bucket.ts';
+import { type BucketRecord, classOf, isPartialFork } from '../../catalog/records/bucket.ts';
 import { allMoves } from '../../catalog/records/move.ts';
 import type { VolumeEntry } from '../../catalog/records/volume-entry.ts';
 import { copiesFor, usualCopies } from '../../replica/core/default-copies.ts';
@@ -94,7 +95,7 @@ class CopyRaiser {
     let conversions = (await kv.range({ ...allMoves, limit: maxConversions }, call)).entries.length;
     for (const bucket of buckets) {
       if (conversions >= maxConversions) return;
-      if (hasRule(bucket) || bucket.restore !== undefined || tooLarge.has(bucket.id)) continue;
+      if (hasRule(bucket) || bucket.restore !== undefined || isPartialFork(bucket) || tooLarge.has(bucket.id)) continue;
       if (!(await staysHalfEmpty(storage, bucket, layout, call))) {
         tooLarge.add(bucket.id);
         continue;

@@ -26,7 +26,7 @@ import {
   uintField,
 } from '../codec.ts';
 import { lockTermField } from './app-lock.ts';
-import { bucketSitesField } from './bucket-sites.ts';
+import { bucketSitesField, rolesField } from './bucket-sites.ts';
 import { bucketEncryptionField } from './encryption.ts';
 import { lifecycleCodec } from './lifecycle.ts';
 import { objectLockField } from './object-lock.ts';
@@ -48,7 +48,7 @@ const forkFields = {
   /** The bucket and the prefix whose objects were copied. The fork has no other tie to them. */
   bucket: required(2, textField),
   prefix: required(3, textField),
-  /** The moment at which the source had these objects. It is missing while the fork is being filled. */
+  /** The moment at which the source had these objects. It is missing while the fork is being filled or removed. */
   atMs: optional(4, uintField),
   isReadOnly: optional(5, flagField),
 };
@@ -174,6 +174,8 @@ const fields = {
   isFromOption: optional(97, flagField),
   /** This field is set if the bucket began as a fork. */
   fork: optional(150, recordField(defineRecord('fork', 1, forkFields))),
+  /** The roles of a fork's source, until the fork has got roles of its own. */
+  inheritedRoles: optional(151, rolesField),
 };
 
 export type BucketRecord = RecordOf<typeof fields>;
@@ -200,6 +202,17 @@ export function classOf({ classId, copies }: Pick<BucketRecord, 'classId' | 'cop
 export function fullQuorumOf(bucket: Pick<BucketRecord, 'classId' | 'copies'>): number {
   const code = codeOfClass(classOf(bucket));
   return code === undefined ? bucket.copies : fragmentCount(code);
+}
+
+export type Fork = BucketRecord & { readonly fork: BucketFork };
+
+export function isFork(bucket: BucketRecord): bucket is Fork {
+  return bucket.fork !== undefined;
+}
+
+/** A *partial* fork is being filled or removed. No client may read or write it, and no backup restores it. */
+export function isPartialFork({ fork }: BucketRecord): boolean {
+  return fork !== undefined && fork.atMs === undefined;
 }
 
 /** Returns the id that the bucket keeps in all sites and through restores. A later bucket of its name has another. */
@@ -290,7 +303,7 @@ const travel = {
 
   // What Copyset records for itself. The roles in `sites` have their own protocol.
   firstId: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: false },
-  fork: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
+  fork: { replica: true, edge: true, setAside: false, restore: true, renamedRestore: true },
   undoOf: { replica: true, edge: false, setAside: false, restore: false, renamedRestore: false },
   settingsCount: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
   ruleTeams: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
@@ -298,6 +311,7 @@ const travel = {
   isRootOnly: { replica: false, edge: false, setAside: false, restore: true, renamedRestore: true },
   isFromOption: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   sites: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
+  inheritedRoles: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   pendingQuotaBytes: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   pausedUntilMs: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   setAsideFrom: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
@@ -336,9 +350,10 @@ export function storedAs({ copies, hasChosenCopies, writeQuorum, blockBytes, cla
 
 /**
  * Returns the settings of a bucket that a restore or an undo creates from the record of an earlier one. Under another
- * name than its own, the bucket grants no access.
+ * name than its own, the bucket grants no access. A fork that was being removed returns as an ordinary bucket.
  */
-export function settingsUnder(name: string, saved: BucketRecord) {
+export function settingsUnder(name: string, earlier: BucketRecord) {
+  const saved = isPartialFork(earlier) ? { ...earlier, fork: undefined } : earlier;
   if (name === saved.name) return { ...fieldsFor('restore', saved), firstId: lastingIdOf(saved) };
   const policy = denialsFor(name, saved.policy);
   return { ...fieldsFor('renamedRestore', saved), policy, ownership: 'BucketOwnerEnforced' as const };
@@ -350,7 +365,7 @@ type Statement = Readonly<Record<string, unknown>>;
  * Returns the statements of a stored policy that deny, for the bucket `name`, or undefined if there are none. Without
  * them, a key that may read all buckets could read the copy of what the original keeps from it.
  */
-function denialsFor(name: string, policy: string | undefined): string | undefined {
+export function denialsFor(name: string, policy: string | undefined): string | undefined {
   const parsed = JSON.parse(policy ?? '{}') as { readonly Statement?: Statement | Statement[] };
   const rename = (arn: unknown) => String(arn).replace(/^arn:aws:s3:::[^/*]+/, `arn:aws:s3:::${name}`);
   const denials = [parsed.Statement ?? []].flat().filter(({ Effect }) => Effect === 'Deny');

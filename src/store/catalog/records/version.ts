@@ -170,6 +170,11 @@ export function bucketOfVersion(key: Uint8Array): BucketId {
   return hex(key.subarray(1, 9)) as BucketId;
 }
 
+/** Returns the catalog key that the version with this catalog key would have in another bucket. */
+export function inBucket(bucket: BucketId, key: Uint8Array): Uint8Array {
+  return keyOf('object', idKey(bucket), key.subarray(9));
+}
+
 /** The start of the range of older versions of the same key. */
 export function olderThan(bucket: BucketId, version: VersionName): Uint8Array {
   return successor(versionKey(bucket, version));

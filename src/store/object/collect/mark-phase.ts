@@ -12,8 +12,9 @@
  *
  * A replica may still need the blocks of a version that was deleted. They stay referenced while the version is in a
  * bucket log that has not released it, or in the changes that have not been logged yet. A replica keeps deleted
- * versions for an undo.
+ * versions for an undo. A fork that is being filled may still copy the versions in the changes after its cursor.
  */
+
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import { equalBytes } from '../../../base/bytes.ts';
@@ -24,8 +25,9 @@ import type { BlockName } from '../../../contracts/storage/block-name.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
 import { keyPrefixes } from '../../catalog/codec.ts';
+import { forkCursors } from '../../catalog/forks.ts';
 import { allKept, isKeptKey } from '../../catalog/kept.ts';
-import { logCursorKey, openCursor, removeCursor } from '../../catalog/positions.ts';
+import { cursorCodec, logCursorKey, openCursor, removeCursor } from '../../catalog/positions.ts';
 import {
   allLogBatches,
   allLogHeads,
@@ -40,7 +42,7 @@ import {
   contentDecoder,
   versionCodec,
 } from '../../catalog/records/version.ts';
-import { readRecord, type Stored, scanRecords } from '../../catalog/stored.ts';
+import { collectRecords, readRecord, type Stored, scanRecords } from '../../catalog/stored.ts';
 import type { ConfirmCatalog } from '../../catalog/trash.ts';
 import { allParts, partCodec } from '../../catalog/uploads.ts';
 import type { Change, Kv, KvStatus, Put, Revision } from '../../kv/kv.ts';
@@ -118,9 +120,10 @@ export class Marking {
     const [{ kv }, call] = [this.#deps, this.#call];
     const cursor = cursorNameOf(this.#liveSet.slice);
     const logged = await readRecord(kv, logCursorCodec, logCursorKey, call);
+    const readers = [...(logged ? [logged.record] : []), ...(await collectRecords(kv, cursorCodec, forkCursors, call))];
     const { trimmedTo, incarnation } = await kv.status(call);
-    // Changes that were trimmed will never be logged, so no replica asks for their blocks.
-    const from = logged && Math.max(logged.record.revision, trimmedTo);
+    // Changes that were trimmed will never be logged or forked, so nobody asks for their blocks.
+    const from = readers[0] && Math.max(Math.min(...readers.map(({ revision }) => revision)), trimmedTo);
     try {
       const opened = await openCursor(kv, cursor, { ...call, from });
       // The cursor's own commit is in the log, so even an idle store has a first change.

@@ -5,7 +5,8 @@
  * 1. All recorded master keys but the current one are flagged as retiring. A later write that uses one, for example on
  *    a node with an outdated file, removes that flag.
  * 2. The earlier writes end. A commit without a write session fails instead, and is planned again.
- * 3. Open uploads are read, and then versions, so that an upload that is completed meanwhile is not missed.
+ * 3. Open uploads are read, and then versions, so that an upload that is completed meanwhile is not missed. A fork that
+ *    is filled meanwhile may copy a version before it is rewrapped, so it is read again when it is finished.
  * 4. The retiring keys that nothing needs any more are removed from the record.
  *
  * A rewrap that is run again keeps the earlier work, but reads all versions: step 4 needs one unbroken scan.
@@ -16,13 +17,25 @@ import { eachBounded } from '../../../base/async/promises.ts';
 import { keyNameOf } from '../../../base/encryption/key-source.ts';
 import { currentKey } from '../../../base/encryption/master-keys.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { listBuckets } from '../../catalog/buckets.ts';
+import { forkCursors } from '../../catalog/forks.ts';
 import { allKept } from '../../catalog/kept.ts';
 import { planRewrite } from '../../catalog/plan-versions.ts';
+import { type BucketRecord, isFork, isPartialFork } from '../../catalog/records/bucket.ts';
 import type { EncryptionRecord } from '../../catalog/records/encryption.ts';
-import { allVersions, type VersionRecord, versionCodec } from '../../catalog/records/version.ts';
-import { beginReads, maxAttempts, readRecord, type Stored, scanRecords } from '../../catalog/stored.ts';
+import { allVersions, type VersionRecord, versionCodec, versionsIn } from '../../catalog/records/version.ts';
+import {
+  beginReads,
+  isEmptyRange,
+  type KeyRange,
+  maxAttempts,
+  readRecord,
+  type Stored,
+  scanRecords,
+} from '../../catalog/stored.ts';
 import { allUploads, uploadCodec } from '../../catalog/uploads.ts';
 import { changeUsedKeys } from '../../catalog/used-keys.ts';
+import type { Kv } from '../../kv/kv.ts';
 import { withRetriedReads } from '../../kv/retried-reads.ts';
 import type { ObjectContext } from '../context.ts';
 import type { RaiseBarrier } from '../running-writes.ts';
@@ -36,6 +49,7 @@ export type RewrapOptions = CallOptions & {
 };
 
 const bounds = { atOnce: 16, maxBytes: 16, bytesOf: () => 1 };
+const forkPollMs = 1_000;
 
 export async function rewrapAll(store: ObjectContext, options: RewrapOptions): Promise<void> {
   const context = { ...store, kv: withRetriedReads(store.kv, store.clock) };
@@ -56,6 +70,7 @@ export async function rewrapAll(store: ObjectContext, options: RewrapOptions): P
   await (await options.raiseBarrier(call)).passed(call);
 
   const confirm = await beginReads(kv, call);
+  const finished = (await listBuckets(kv, call)).filter((bucket) => !isPartialFork(bucket));
   const needed = new Set<string | undefined>();
   const isOutdated = outdatedCheck(context, currentId, call);
   const visit = async ({ key, encryption }: Pick<VersionRecord, 'key' | 'encryption'>, update: () => Promise<void>) => {
@@ -72,7 +87,11 @@ export async function rewrapAll(store: ObjectContext, options: RewrapOptions): P
   for await (const { record } of scanRecords(kv, uploadCodec, allUploads, call)) await visit(record, refuseUpload);
   const visitVersion = (version: Stored<VersionRecord>) =>
     visit(version.record, () => rewrapVersion(context, version, call).then(options.onRewrapped));
-  await eachBounded(encryptedVersions(context, call), bounds, visitVersion, call);
+  const visitAll = (range: KeyRange) => eachBounded(encryptedVersions(kv, range, call), bounds, visitVersion, call);
+  await visitAll(allVersions);
+  for await (const { id } of laterForks(context, finished, call)) await visitAll(versionsIn(id));
+  // The kept versions come last, so that a version that a replica removes meanwhile is not missed.
+  await visitAll(allKept);
   // The operator destroys the older keys next, so the scan must not have missed a version.
   await confirm();
 
@@ -86,12 +105,26 @@ export async function rewrapAll(store: ObjectContext, options: RewrapOptions): P
   );
 }
 
-async function* encryptedVersions({ kv }: ObjectContext, options: CallOptions) {
-  // The kept versions come last, so that a version that a replica removes meanwhile is not missed.
-  for (const range of [allVersions, allKept]) {
-    for await (const version of scanRecords(kv, versionCodec, range, options)) {
-      if (version.record.encryption !== undefined) yield version;
+async function* encryptedVersions(kv: Kv, range: KeyRange, options: CallOptions) {
+  for await (const version of scanRecords(kv, versionCodec, range, options)) {
+    if (version.record.encryption !== undefined) yield version;
+  }
+}
+
+/** Yields the forks that are not among the `known` buckets, each as soon as it is no longer being filled. */
+async function* laterForks({ kv, clock }: ObjectContext, known: readonly BucketRecord[], options: CallOptions) {
+  const ids = new Set(known.map(({ id }) => id));
+  for (;;) {
+    const later = (await listBuckets(kv, options)).filter((bucket) => isFork(bucket) && !ids.has(bucket.id));
+    if (later.length === 0) return;
+    // A partial fork without a cursor is being removed, which can take as long as a site is away.
+    const isAnyFilling = !(await isEmptyRange(kv, forkCursors, options));
+    const ready = later.filter((bucket) => !isAnyFilling || !isPartialFork(bucket));
+    for (const fork of ready) {
+      ids.add(fork.id);
+      yield fork;
     }
+    if (ready.length === 0) await clock.sleep(forkPollMs, options);
   }
 }
 

@@ -1,9 +1,9 @@
 /** Computes the roles that follow an operator's change, a planned move or a forced failover. */
 
 import { CopysetError } from '../../../../base/errors.ts';
-import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
+import { type BucketRecord, isPartialFork } from '../../../../store/catalog/records/bucket.ts';
 import type { BucketSites, LogPosition, SiteRoles } from '../../../../store/catalog/records/bucket-sites.ts';
-import { isReplica, sitesOf } from '../../../../store/catalog/replicated.ts';
+import { isReplica, isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';
 import type { GroupView, Peer } from '../../peers.ts';
 import { needsArbiter, type RoleChange } from '../../replication.ts';
 import { haveSameRoles, independent } from './roles.ts';
@@ -192,7 +192,8 @@ export function forcedRoles(own: BucketSites, { inherited, survivors, ticket, is
  */
 export function pairStateOf(bucket: BucketRecord, partner: string): 'foreign' | 'opted-out' | 'missing' | 'set' {
   const { hasOptedOut, writers, standby, failsOverAutomatically, dropped } = bucket.sites ?? {};
-  if (bucket.isRootOnly === true || isReplica(bucket) || dropped !== undefined) return 'foreign';
+  const isInternal = bucket.isRootOnly === true || (isPartialFork(bucket) && !isReplicated(bucket));
+  if (isInternal || isReplica(bucket) || dropped !== undefined) return 'foreign';
   if (hasOptedOut === true || writers !== undefined || (standby?.site ?? partner) !== partner) return 'opted-out';
   return failsOverAutomatically === true ? 'set' : 'missing';
 }

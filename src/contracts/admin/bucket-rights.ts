@@ -1,0 +1,15 @@
+/** The S3 permissions of an admin call's sender, for operations that learn their objects only while they run. */
+import type { CallOptions } from '../../base/async/abort.ts';
+
+/** The answers follow the policies as they were when the rights were read. */
+export type BucketRights = {
+  mayCreate(): boolean;
+  mayList(prefix: string): boolean;
+  mayRead(object: { readonly key: string; readonly tags?: Readonly<Record<string, string>> | undefined }): boolean;
+};
+
+/** The bucket need not exist. */
+export type RightsIn = (bucket: string, options: CallOptions) => Promise<BucketRights>;
+
+/** The operator and full administrators have no `rightsIn`, because they could give themselves any permission. */
+export type CallerOptions = CallOptions & { readonly rightsIn?: RightsIn | undefined };

@@ -1,0 +1,121 @@
+/**
+ * Removes a fork with its objects. A read-only fork first becomes partial again, so that no client in any site reads
+ * what is left of it. From then on it is like one whose filling has failed, and any node may finish its removal.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { allDone } from '../../base/async/promises.ts';
+import { CopysetError, needsForce, unlessNotFound } from '../../base/errors.ts';
+import type { JobProgress } from '../../base/jobs/job-progress.ts';
+import { cmd } from '../../base/shell.ts';
+import { counted } from '../../base/text/counted.ts';
+import { KiB } from '../../base/units.ts';
+import type { CallerOptions } from '../../contracts/admin/bucket-rights.ts';
+import { type ForkService, isRemovedWhole } from '../../contracts/admin/fork-service.ts';
+import { changeBucket, findBucket } from '../../store/catalog/buckets.ts';
+import { forkCursorName } from '../../store/catalog/forks.ts';
+import { planVersions, removing } from '../../store/catalog/plan-versions.ts';
+import { removeCursor } from '../../store/catalog/positions.ts';
+import {
+  type BucketRecord,
+  type Fork,
+  isFork,
+  isPartialFork,
+  tracksUsage,
+} from '../../store/catalog/records/bucket.ts';
+import { type VersionRecord, versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
+import { isReplicated, requireHome } from '../../store/catalog/replicated.ts';
+import { type Stored, scanPages, unchanged } from '../../store/catalog/stored.ts';
+import { changeQuota } from '../../store/maintenance/pending-quotas.ts';
+import { batchesOf } from './batches.ts';
+import type { ForkDependencies } from './dependencies.ts';
+
+const maxNamedCheckpoints = 10;
+/** In a replicated bucket, each version needs an expectation, a delete and a tombstone. */
+const batchLimits = { entries: 30, bytes: 256 * KiB };
+
+/** See `ForkService.removeFork`. */
+export async function* removeFork(
+  deps: ForkDependencies,
+  { bucket: name, force }: Parameters<ForkService['removeFork']>[0],
+  options: CallerOptions,
+): AsyncGenerator<JobProgress> {
+  const { context, jobs, sites } = deps;
+  const call = { signal: options.signal };
+  const { record: bucket } = await findBucket(context.kv, name, call);
+  if (!isFork(bucket) || !isRemovedWhole(bucket.fork))
+    throw new CopysetError('request.invalid', `Bucket ${name} is not a read-only fork`, {
+      details: { hint: `empty it, and then run ${cmd`copyset bucket rm ${name}`}` },
+    });
+  await sites.requireDeletable(bucket, call);
+  if (force !== true && !isPartialFork(bucket)) await refuseIfUsed(deps, bucket, options);
+  const id = jobs.start({ kind: 'fork-removal', bucket: name, unit: 'records' }, async (job) => {
+    const own = { signal: job.signal };
+    await changeBucket(context.kv, name, madePartial, { ...own, bucketIds: new Map([[name, bucket.id]]) });
+    await discardFork(deps, bucket, { ...own, onRemoved: (versions) => job.advance(versions) });
+  });
+  yield* jobs.follow(id, call);
+}
+
+async function refuseIfUsed(deps: ForkDependencies, { name, fork }: Fork, { rightsIn, ...call }: CallerOptions) {
+  const urls = await deps.findCheckpoints(fork.id, call);
+  if (urls.length === 0) return;
+  const named: string[] = [];
+  for (const url of urls.slice(0, maxNamedCheckpoints)) {
+    const [bucket = '', ...path] = url.slice('s3://'.length).split('/');
+    if ((await rightsIn?.(bucket, call))?.mayList(path.join('/')) !== false) named.push(url);
+  }
+  const others = urls.length - named.length;
+  const list = named.length === 0 ? '' : `: ${named.join(', ')}${others > 0 ? ` and ${others} more` : ''}`;
+  throw needsForce([`Bucket ${name} is the data of ${counted(urls.length, 'checkpoint')}${list}.`]);
+}
+
+function madePartial(bucket: BucketRecord): BucketRecord {
+  requireHome(bucket);
+  const settingsCount = isReplicated(bucket) ? (bucket.settingsCount ?? 0) + 1 : bucket.settingsCount;
+  return { ...bucket, fork: bucket.fork && { ...bucket.fork, atMs: undefined }, settingsCount };
+}
+
+type Discarding = CallOptions & { readonly onRemoved?: (versions: number) => void };
+
+/**
+ * Stops the filling of a fork, and removes the fork if it is partial. It does nothing to a fork that was finished
+ * first, or to another bucket that has taken the name. Several nodes may run it at once.
+ */
+export async function discardFork(
+  deps: ForkDependencies,
+  { name, fork }: Fork,
+  { onRemoved, ...call }: Discarding,
+): Promise<void> {
+  const { kv } = deps.context;
+  await removeCursor(kv, forkCursorName(fork), call);
+  for (;;) {
+    const stored = await findBucket(kv, name, call).catch(unlessNotFound);
+    if (stored?.record.fork?.id !== fork.id || !isPartialFork(stored.record)) return;
+    requireHome(stored.record);
+    if (tracksUsage(stored.record)) await changeQuota(deps, { bucket: name }, call);
+    else if (await removeVersions(deps, stored, { ...call, onRemoved })) {
+      const same = { ...call, bucketIds: new Map([[name, stored.record.id]]) };
+      return await deps.store.deleteBucket(name, same).catch(unlessNotFound);
+    }
+  }
+}
+
+/** Resolves with false if the bucket or one of its versions has changed meanwhile. */
+async function removeVersions(
+  { context: { kv, stamps } }: ForkDependencies,
+  bucket: Stored<BucketRecord>,
+  { onRemoved, ...call }: Discarding,
+): Promise<boolean> {
+  const remove = async (versions: readonly Stored<VersionRecord>[]) => {
+    const request = { cause: 'forkRemoval', changes: versions.map(removing), stamps } as const;
+    const plan = await planVersions(kv, bucket.record, request, call);
+    const { committed } = await kv.commit({ ...plan, expect: [unchanged(bucket), ...plan.expect] }, call);
+    if (committed) onRemoved?.(versions.length);
+    return committed;
+  };
+  for await (const page of scanPages(kv, versionsIn(bucket.record.id), call)) {
+    const versions = page.map(({ key, value }) => ({ key, value, record: versionCodec.decode(value) }));
+    if ((await allDone([...batchesOf(versions, batchLimits)].map(remove))).includes(false)) return false;
+  }
+  return true;
+}
