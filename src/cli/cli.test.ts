@@ -1,3 +1,4 @@
+import type { ForkService } from '../contracts/admin/fork-service.ts';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -49,7 +50,7 @@ const service: AdminService = {
     calls.push(input);
     return { ...volume('c'), path: input.path };
   },
-  ...({} as EdgeService),
+  ...({} as EdgeService & ForkService),
   setVolume: recorded(volume('a')),
   reweightVolumes: recorded([volume('a')]),
   drainVolume: recordedJob(draining),

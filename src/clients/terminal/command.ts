@@ -35,7 +35,7 @@ export type CommandContext = {
    * For a command that `previews`: shows the preview and asks the command's question. Returns true for "yes", and false
    * if nothing is asked, as in a script. Any other answer ends the command.
    */
-  readonly confirm: (preview: string) => Promise<boolean>;
+  readonly confirm: (preview?: string) => Promise<boolean>;
 };
 
 export type CallOf<Table, Name extends keyof Table> = {

@@ -75,7 +75,7 @@ function madePartial(bucket: BucketRecord): BucketRecord {
   return { ...bucket, fork: bucket.fork && { ...bucket.fork, atMs: undefined }, settingsCount };
 }
 
-type Discarding = CallOptions & { readonly onRemoved?: (versions: number) => void };
+type Discarding = CallOptions & { readonly onRemoved?: ((versions: number) => void) | undefined };
 
 /**
  * Stops the filling of a fork, and removes the fork if it is partial. It does nothing to a fork that was finished

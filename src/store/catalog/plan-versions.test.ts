@@ -80,6 +80,7 @@ const effects: Record<Cause, readonly (keyof typeof probes)[]> = {
   replication: ['obeysCompliance', 'leavesTombstone', 'recordsKey', 'refusesTakenId', 'obeysTombstone'],
   rejoin: ['recordsKey', 'refusesTakenId'],
   discard: [...locks, 'refusesTakenId'],
+  forkRemoval: [...locks, 'leavesTombstone', 'reservesAnyStamp'],
 };
 
 describe.each(Object.keys(effects) as Cause[])('the cause %s', (cause) => {

@@ -1,3 +1,4 @@
+import type { ForkService } from '../../../contracts/admin/fork-service.ts';
 import { mkdir, mkdtemp, rm, stat } from 'node:fs/promises';
 import { request } from 'node:http';
 import { tmpdir } from 'node:os';
@@ -46,7 +47,7 @@ function farEnd(): FarEnd {
   };
   const service: AdminService = {
     ...({} as EdgeService & LocalityService & NodeService & GroupService & ReplicationService & TargetService),
-    ...({} as BackupService),
+    ...({} as BackupService & ForkService),
     status: async () => status,
     addVolume: async (input) => {
       calls.push(input);

@@ -1,0 +1,107 @@
+/** Fills forks in tiny pages, and lets writers and the real collector run before each call of the catalog. */
+import { expect, test } from 'vitest';
+import { systemClock } from '../../../src/base/clock.ts';
+import { Jobs } from '../../../src/base/jobs/jobs.ts';
+import { seededRandom } from '../../../src/base/random.ts';
+import { Filling } from '../../../src/features/forks/filling.ts';
+import { newFork } from '../../../src/features/forks/source.ts';
+import { addBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
+import { forkCursorName } from '../../../src/store/catalog/forks.ts';
+import { openCursor, removeCursor } from '../../../src/store/catalog/positions.ts';
+import { type Kv, withCommit } from '../../../src/store/kv/kv.ts';
+import { bodyOf, readAll } from '../../support/bodies.ts';
+import { type MemoryStorage, startMemoryStorage } from '../../support/memory-storage.ts';
+import { listBlocks, noHeaders } from '../../support/replicated-blocks.ts';
+import { seedsToRun } from '../../support/seeds.ts';
+
+const everything = { prefix: '', delimiter: '', limit: 1000 };
+const keys = ['other/a', ...Array.from({ length: 9 }, (_, at) => `train/${at}`), 'training'];
+
+async function contentOf({ store }: MemoryStorage, bucket: string, prefix = '') {
+  const { objects } = await store.list(bucket, { ...everything, prefix, after: '' });
+  const read = async ({ key }: { key: string }) => `${key} ${await readAll(await store.get(bucket, key))}`;
+  return (await Promise.all(objects.map(read))).join();
+}
+
+async function collect({ collector }: MemoryStorage) {
+  for (let pass = 0; pass < 3; pass++) await collector.collect({ isSpaceNeeded: () => true });
+}
+
+async function start(seed: number) {
+  let nowMs = systemClock.wallMs();
+  // The collector spares the blocks of the current millisecond.
+  const storage = await startMemoryStorage({ volumes: 3, seed, clock: { ...systemClock, wallMs: () => ++nowMs } });
+  await storage.store.createBucket('data');
+  let count = 0;
+  const write = (key: string) =>
+    storage.store.put('data', key, { headers: noHeaders, body: bodyOf(Buffer.from(`content ${count++}`)) });
+  return { storage, write };
+}
+
+async function fork(storage: MemoryStorage, before: (forkCursor: string) => Promise<void>) {
+  const { context } = storage;
+  const { record: source } = await findBucket(context.kv, 'data');
+  const record = newFork(context, source, { bucket: 'data', prefix: 'train/', name: 'fork' });
+  const cursor = forkCursorName(record.fork);
+  const from = (await context.kv.status()).revision;
+  await openCursor(context.kv, cursor, { from });
+  await addBucket(context.kv, record);
+  const interrupted = <T>(call: () => Promise<T>) => before(cursor).then(call);
+  const kv: Kv = {
+    ...withCommit(context.kv, (commit) => interrupted(() => context.kv.commit(commit))),
+    range: (query) => interrupted(() => context.kv.range({ ...query, limit: 4 })),
+    changes: (after, limit) => interrupted(() => context.kv.changes(after, Math.min(limit, 200))),
+  };
+  const task = { source, fork: { ...(await findBucket(context.kv, 'fork')), record }, from, rights: undefined };
+  const jobs = new Jobs(context.clock);
+  const run = jobs.start({ kind: 'fork', unit: 'records' }, async (job) => {
+    await new Filling({ ...context, kv }, task, job).run();
+  });
+  await jobs.finished(run);
+}
+
+test.each(seedsToRun(1, 12))('a fork is its source at one moment, and keeps its blocks (seed %i)', async (seed) => {
+  const { storage, write } = await start(seed);
+  const { store } = storage;
+  const random = seededRandom(seed);
+  const versions = async () => (await store.listVersions('data', { ...everything, after: undefined })).versions;
+  if (seed % 2 === 0) await store.changeBucket('data', { versioning: 'enabled' });
+  for (const key of [...keys, ...keys]) await write(key);
+  const moments = [await contentOf(storage, 'data', 'train/')];
+  const change = async () => {
+    const key = keys[random.integer(keys.length)] as string;
+    const kind = random.integer(5);
+    const newest = (await versions()).find((version) => version.key === key);
+    if (kind < 3 || key === 'train/0') await write(key);
+    else await store.delete('data', key, kind === 3 ? {} : { versionId: newest?.versionId });
+    moments.push(await contentOf(storage, 'data', 'train/'));
+  };
+  await fork(storage, async () => {
+    await expect(contentOf(storage, 'fork')).rejects.toThrow('being filled');
+    await expect(store.head('fork', 'train/0')).rejects.toThrow('being filled');
+    for (let left = 1 + random.integer(6); left > 0; left--) await change();
+    if (random.integer(2) === 0) await collect(storage);
+  });
+
+  for (const { key, versionId } of await versions()) await store.delete('data', key, { versionId });
+  await collect(storage);
+  const forked = await contentOf(storage, 'fork');
+  expect(moments.slice(1)).toContain(forked);
+  const kept = (await store.listVersions('fork', { ...everything, after: undefined })).versions;
+  expect(kept.map(({ versionId }) => versionId)).toEqual(forked.split(',').map(() => 'null'));
+  expect(await listBlocks(storage)).toHaveLength(kept.length);
+});
+
+test('a job whose cursor was removed commits nothing more', async () => {
+  const { storage, write } = await start(1);
+  for (const key of keys) await write(key);
+  await expect(fork(storage, (cursor) => removeCursor(storage.kv, cursor))).rejects.toThrow('was changed or removed');
+  await expect(contentOf(storage, 'fork')).rejects.toThrow('being filled');
+});
+
+test('a job fails if the change log was trimmed beyond its cursor', async () => {
+  const { storage, write } = await start(1);
+  for (const key of keys) await write(key);
+  const trim = async () => storage.kv.trim((await storage.kv.status()).revision - 2);
+  await expect(fork(storage, () => write('train/0').then(trim))).rejects.toThrow('has dropped changes');
+});
