@@ -1,10 +1,12 @@
 /** Measures starts and long jobs. A job that takes more than 45 minutes ends the measurements of its store. */
+
 import { randomBytes, randomInt } from 'node:crypto';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as wait } from 'node:timers/promises';
 import { raceAbort } from '../../src/base/async/abort.ts';
 import { mapBounded } from '../../src/base/async/promises.ts';
+import { MiB } from '../../src/base/units.ts';
 import { CopysetProgram, copyset } from '../../test/support/dev-process.ts';
 import { keyAt } from '../../test/support/fill-catalog.ts';
 import { bucket } from '../load/endpoint.ts';
@@ -66,6 +68,17 @@ export async function measureBackups(trial: Trial): Promise<void> {
   const keys = Array.from({ length: changedObjects }, () => keyAt(randomInt(size)));
   await mapBounded(keys, 16, (key) => client.put(bucket, key, randomBytes(objectBytes)));
   await measure(trial, 'backup of 1,000 changes', backUp);
+}
+
+/** Forks the whole bucket, reads from the fork, and removes it. */
+export async function measureFork(trial: Trial): Promise<void> {
+  const { store, size, meter, record } = trial;
+  record({ name: 'memory of the server before, MiB', value: meter.memory().serverBytes / MiB });
+  await measure(trial, 'fork', (signal) => run(trial, ['bucket', 'fork', bucket, 'fork', '--read-only'], signal));
+  using client = store.client();
+  for (const number of [0, size - 1])
+    if ((await client.get('fork', keyAt(number))) === undefined) throw new Error(`the fork lacks object ${number}`);
+  await measure(trial, 'removal of the fork', (signal) => run(trial, ['bucket', 'rm', 'fork', '--force'], signal));
 }
 
 /** Moves the catalog from managed etcd, and then reads objects from a node that runs on PostgreSQL. */

@@ -3,8 +3,8 @@
  * [--size N] [--quick] [--json] [--dir PATH] [--keep] [--write]`.
  *
  * The stores are `sqlite` and `etcd` with ten million objects, `postgres` with thirty million, and `volume` with twenty
- * million blocks. All four take hours, and up to 40 GB at a time. `--size` replaces the large size, and `--keep` leaves
- * the files and logs in place.
+ * million blocks. All four take hours, and up to 40 GB at a time. `fork` and `fork-etcd` only fork a million
+ * objects. `--size` replaces the large size, and `--keep` leaves the files and logs in place.
  */
 import { execFileSync } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -17,7 +17,7 @@ import { loadText, machine } from '../machine.ts';
 import { writeResult } from '../results-file.ts';
 import { compare, type Figure, formatValue, type Result, type Trial } from './figures.ts';
 import { fill } from './fill.ts';
-import { measureBackups, measureCollection, measureMigration, measureStart } from './jobs.ts';
+import { measureBackups, measureCollection, measureFork, measureMigration, measureStart } from './jobs.ts';
 import { Meter } from './meter.ts';
 import { measureRequests } from './requests.ts';
 import { Store } from './store.ts';
@@ -26,6 +26,8 @@ const scenarios = {
   sqlite: { catalog: 'sqlite', size: 10e6, unit: 'objects', measure: manyObjects },
   etcd: { catalog: 'etcd', size: 10e6, unit: 'objects', measure: manyObjects },
   postgres: { catalog: 'postgres', size: 30e6, unit: 'objects', measure: manyObjects },
+  fork: { catalog: 'sqlite', size: 1e6, unit: 'objects', measure: forkedObjects },
+  'fork-etcd': { catalog: 'etcd', size: 1e6, unit: 'objects', measure: forkedObjects },
   volume: { catalog: 'postgres', size: 20e6, unit: 'blocks', measure: manyBlocks },
 } as const;
 const quickSize = 20_000;
@@ -59,6 +61,13 @@ async function manyObjects(trial: Trial): Promise<void> {
   await measureBackups(trial);
   await recordProcesses(trial);
   if (store.kind === 'etcd') await measureMigration(trial);
+}
+
+async function forkedObjects(trial: Trial): Promise<void> {
+  await fill(trial.store, trial.size, trial.signal);
+  await trial.store.start(trial.signal);
+  await measureFork(trial);
+  await recordProcesses(trial);
 }
 
 /** The added blocks are holes in sparse files, so only starts and memory mean anything. */

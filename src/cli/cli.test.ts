@@ -1,4 +1,3 @@
-import type { ForkService } from '../contracts/admin/fork-service.ts';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,6 +12,7 @@ import { operator } from '../contracts/admin/caller.ts';
 import type { ConsoleService } from '../contracts/admin/console-service.ts';
 import type { AdminService, JobProgress } from '../contracts/admin/contract.ts';
 import type { EdgeService } from '../contracts/admin/edge-service.ts';
+import type { ForkService } from '../contracts/admin/fork-service.ts';
 import type { GroupService } from '../contracts/admin/group-service.ts';
 import type { LocalityService } from '../contracts/admin/locality-service.ts';
 import type { NodeService } from '../contracts/admin/node-service.ts';

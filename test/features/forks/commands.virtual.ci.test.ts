@@ -1,8 +1,10 @@
 /** Forks on one server, through the commands and a stock client. */
+
 import { randomBytes } from 'node:crypto';
 import type { S3 } from '@aws-sdk/client-s3';
 import { expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
+import { freePort } from '../../../tools/engines/child.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { runCommand, runWithText } from '../../support/run-command.ts';
 import { backup, startWithBackups } from '../backup/support.ts';
@@ -11,7 +13,8 @@ const content = { 'train/a': 'first', 'train/b': 'second' };
 
 async function fill(s3: S3, Bucket = 'data') {
   await s3.createBucket({ Bucket });
-  for (const [Key, Body] of Object.entries({ ...content, 'train2/c': 'other' })) await s3.putObject({ Bucket, Key, Body });
+  for (const [Key, Body] of Object.entries({ ...content, 'train2/c': 'other' }))
+    await s3.putObject({ Bucket, Key, Body });
 }
 
 async function contentOf(s3: S3, Bucket: string) {
@@ -92,7 +95,10 @@ test('not even the root key changes a read-only fork', async () => {
     () => s3.deleteBucket({ Bucket: 'frozen' }),
   ];
   for (const change of changes)
-    await expect(change()).rejects.toMatchObject({ name: 'AccessDenied', message: expect.stringContaining('read-only') });
+    await expect(change()).rejects.toMatchObject({
+      name: 'AccessDenied',
+      message: expect.stringContaining('read-only'),
+    });
   const { Errors } = await s3.deleteObjects({ Bucket: 'frozen', Delete: { Objects: [{ Key: 'train/a' }] } });
   expect(Errors).toMatchObject([{ Code: 'AccessDenied' }]);
   expect(await contentOf(s3, 'frozen')).toEqual(content);
@@ -133,17 +139,17 @@ test('a fork inherits what protects its source, and nothing that opens or delete
 });
 
 test('a key forks only what it could copy', async () => {
-  await using site = await TestSite.start('a', { adminListen: '127.0.0.1:0' });
+  const adminListen = `127.0.0.1:${await freePort()}`;
+  await using site = await TestSite.start('a', { adminListen });
   const s3 = site.client();
   await fill(s3);
   await s3.putObject({ Bucket: 'data', Key: 'labels/x', Body: 'x', Tagging: 'class=secret' });
-  const { console: pages } = await site.admin.status();
   const allow = (Action: string, Resource = '*') => ({ Effect: 'Allow', Action, Resource });
   const deny = (Action: string, Resource: string, more = {}) => ({ Effect: 'Deny', Action, Resource, ...more });
   const forkWith = async (prefix: string, ...Statement: object[]) => {
     const policy = JSON.stringify({ Version: '2012-10-17', Statement });
     const { accessKeyId, secretAccessKey } = await site.admin.createKey({ name: 'team', policy });
-    const admin = connectAdmin({ url: new URL(pages?.url ?? '').origin, accessKeyId, secretAccessKey });
+    const admin = connectAdmin({ url: `http://${adminListen}`, credentials: { accessKeyId, secretAccessKey } });
     const job = Array.fromAsync(admin.forkBucket({ bucket: 'data', prefix, name: 'fork' }));
     return await job.then((reports) => reports.at(-1)?.error ?? 'done', String);
   };
@@ -152,7 +158,9 @@ test('a key forks only what it could copy', async () => {
   expect(await forkWith('train/', allow('s3:*'))).toContain('admin:forkBucket');
   expect(await forkWith('train/', ...both, deny('s3:CreateBucket', '*'))).toContain('s3:CreateBucket');
   expect(await forkWith('train/', ...both, deny('s3:ListBucket', '*'))).toContain('s3:ListBucket');
-  expect(await forkWith('train/', ...both, deny('s3:GetObject', 'arn:aws:s3:::data/train/b'))).toContain('s3:GetObject');
+  expect(await forkWith('train/', ...both, deny('s3:GetObject', 'arn:aws:s3:::data/train/b'))).toContain(
+    's3:GetObject',
+  );
   expect(await forkWith('labels/', ...both, deny('s3:GetObject', '*', secret))).toContain('s3:GetObject');
   expect((await site.admin.listBuckets({})).map(({ name }) => name)).toEqual(['data']);
   expect(await forkWith('train/', ...both, deny('s3:GetObject', '*', secret))).toBe('done');

@@ -28,7 +28,7 @@ async function startTwoSites(network: VirtualNetwork) {
 
 async function receivedBytes({ machine }: SiteNode): Promise<number> {
   const metrics = await (await fetch(`http://${machine.address}:9101/metrics`)).text();
-  return Number(/^copyset_replication_received_bytes_total\S* (\S+)$/m.exec(metrics)?.[1]);
+  return Number(/^copyset_site_received_bytes\S* (\S+)$/m.exec(metrics)?.[1]);
 }
 
 test('a fork reaches the sites of its source without its data, and is read-only after a failover', async () => {

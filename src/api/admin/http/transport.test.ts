@@ -1,4 +1,3 @@
-import type { ForkService } from '../../../contracts/admin/fork-service.ts';
 import { mkdir, mkdtemp, rm, stat } from 'node:fs/promises';
 import { request } from 'node:http';
 import { tmpdir } from 'node:os';
@@ -13,6 +12,7 @@ import type { BackupService } from '../../../contracts/admin/backup-service.ts';
 import { operator } from '../../../contracts/admin/caller.ts';
 import type { AdminService, JobProgress, StoreStatus } from '../../../contracts/admin/contract.ts';
 import type { EdgeService } from '../../../contracts/admin/edge-service.ts';
+import type { ForkService } from '../../../contracts/admin/fork-service.ts';
 import type { GroupService } from '../../../contracts/admin/group-service.ts';
 import type { LocalityService } from '../../../contracts/admin/locality-service.ts';
 import type { NodeService } from '../../../contracts/admin/node-service.ts';

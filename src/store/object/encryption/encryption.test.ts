@@ -7,7 +7,12 @@ import { chunkBytes } from '../../../base/encryption/chunks.ts';
 import { KeyRing } from '../../../base/encryption/key-ring.ts';
 import { currentKey, type MasterKeys, newMasterKeys, rotated } from '../../../base/encryption/master-keys.ts';
 import { pick, type Random, seededRandom } from '../../../base/random.ts';
-import { allVersions, versionCodec } from '../../catalog/records/version.ts';
+import { type BucketId, newId } from '../../../contracts/storage/ids.ts';
+import { addBucket, changeBucket, findBucket } from '../../catalog/buckets.ts';
+import { forkCursorName } from '../../catalog/forks.ts';
+import { planForkChanges } from '../../catalog/plan-versions.ts';
+import { openCursor } from '../../catalog/positions.ts';
+import { allVersions, versionCodec, versionsIn } from '../../catalog/records/version.ts';
 import { scanRecords } from '../../catalog/stored.ts';
 import { readUsedKeys } from '../../catalog/used-keys.ts';
 import type { ObjectContext } from '../context.ts';
@@ -159,6 +164,27 @@ test('after a rewrap, an old master key is listed exactly as long as something n
   expect(await readUsedKeys(kv)).toEqual([newId]);
   const withoutOld = nodeWith(context, { ...after, keys: [currentKey(after)] });
   expect([await withoutOld.get('early'), await withoutOld.get('running')]).toEqual(['early', 'running']);
+});
+
+test('a rewrap waits for a fork that is being filled, which may still copy a version with the old key', async () => {
+  const { context, store, kv } = await startMemoryStorage({ volumes: 3 });
+  const before = newMasterKeys(context.random);
+  const after = rotated(before, context.random);
+  await store.createBucket('bucket');
+  await nodeWith(context, before).put('key');
+  const { record: source } = await findBucket(kv, 'bucket');
+  const { entries: old } = await kv.range({ ...versionsIn(source.id), limit: 1 });
+  const fork = { id: newId<string>(context.random), bucket: 'bucket', prefix: '' };
+  const record = { ...source, id: newId<BucketId>(context.random), name: 'fork', fork };
+  await openCursor(kv, forkCursorName(fork));
+  await addBucket(kv, record);
+  const rewrapping = nodeWith(context, after).rewrap();
+  await Promise.race([rewrapping, systemClock.sleep(50)]);
+  await kv.commit(await planForkChanges(kv, record, old, {}));
+  await changeBucket(kv, 'fork', (bucket) => ({ ...bucket, fork: { ...fork, atMs: 1 } }));
+  await rewrapping;
+  const withoutOld = nodeWith(context, { ...after, keys: [currentKey(after)] });
+  expect(String(await contentOf(withoutOld.store.get('fork', 'key')))).toBe('key');
 });
 
 test('a node that has cached the master key file does not bring back a key that a rewrap has retired', async () => {

@@ -58,6 +58,16 @@ export const buckets: Topic = {
     'bucket create': creation('bucket create'),
     rb: removal('rb'),
     'bucket rm': removal('bucket rm'),
+    'bucket fork': {
+      'a frozen copy of a bucket that changes': async (desk) => {
+        const { bucket, files } = await newFixture(desk);
+        const fork = newBucketName(desk);
+        await desk.change(`bucket fork s3://${bucket} ${fork} --read-only`);
+        await putFiles(desk, bucket, newFiles(Object.keys(files)));
+        await desk.refused(`rm -r s3://${fork}/ --yes`, /read-only/);
+        await checkFixture(desk, { bucket: fork, files });
+      },
+    },
     'bucket set': {
       'the size of blocks': async (desk) => {
         const { bucket } = await newFixture(desk, {});
