@@ -1,6 +1,8 @@
 /** Where a fork came from, and its removal. */
+
 import { Text } from '@mantine/core';
 import { useLocation } from 'wouter';
+import { CopysetError } from '../../../src/base/errors.ts';
 import { sh } from '../../../src/base/shell.ts';
 import { describeFork } from '../../../src/clients/terminal/describe-fork.ts';
 import type { ForkStatus } from '../../../src/contracts/admin/fork-service.ts';
@@ -28,8 +30,8 @@ export function DeleteFork({ bucket }: BucketProps) {
   const [, navigate] = useLocation();
   if (!useCan('admin:removeFork', { bucket })) return null;
   const run = async ({ force }: { readonly force: boolean }) => {
-    for await (const { error } of streamAdmin('removeFork', { bucket, force }))
-      if (error !== undefined) throw new Error(error);
+    for await (const { error, errorCode = 'conflict' } of streamAdmin('removeFork', { bucket, force }))
+      if (error !== undefined) throw new CopysetError(errorCode, error);
     navigate('/objects');
   };
   const edit = (onClose: () => void) => (

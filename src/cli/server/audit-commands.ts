@@ -41,7 +41,7 @@ export function withAudit(command: Command): Command {
         (error: Error) => context.terminal.err(`copyset: cannot write to the audit log: ${error.message}\n`),
       );
     };
-    const confirm = async (preview: string) => {
+    const confirm = async (preview?: string) => {
       const isConfirmed = await context.confirm(preview);
       if (isConfirmed) await record({ result: 'started' });
       return isConfirmed;

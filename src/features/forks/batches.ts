@@ -11,6 +11,7 @@ export function* batchesOf<T extends ForkChange>(all: readonly T[], limits: Batc
     bytes += 2 * key.byteLength + (value?.byteLength ?? 0);
     if (at + 1 - start < limits.entries && bytes < limits.bytes && at + 1 < all.length) continue;
     yield all.slice(start, at + 1);
-    [start, bytes] = [at + 1, 0];
+    start = at + 1;
+    bytes = 0;
   }
 }

@@ -197,7 +197,8 @@ export class Filling {
     const revision = this.#replayed === undefined ? this.#cursorRevision : this.#replayed.revision - 1;
     const cursor = this.#cursorAt(revision);
     await this.#commit(async () => ({ put: [cursor] }));
-    [this.#cursor, this.#cursorRevision] = [cursor, revision];
+    this.#cursor = cursor;
+    this.#cursorRevision = revision;
   }
 
   /** Garbage collection keeps the blocks of a replayed version only while the log has that change. */

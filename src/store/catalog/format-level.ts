@@ -30,7 +30,7 @@ export async function requireEnabledLevel(kv: Kv, level: number, what: string, o
   if ((await readFormatLevel(kv, options)) >= level) return;
   throw new CopysetError(
     'precondition_failed',
-    `${what} needs format level ${level}; an operator must upgrade all nodes and sites, and run \`copyset format enable\``,
+    `${what} needs format level ${level}; upgrade all nodes and sites, and then run \`copyset format enable\``,
   );
 }
 

@@ -19,7 +19,7 @@ const keys = ['other/a', ...Array.from({ length: 9 }, (_, at) => `train/${at}`),
 
 async function contentOf({ store }: MemoryStorage, bucket: string, prefix = '') {
   const { objects } = await store.list(bucket, { ...everything, prefix, after: '' });
-  const read = async ({ key }: { key: string }) => `${key} ${await readAll(await store.get(bucket, key))}`;
+  const read = async ({ key }: { key: string }) => `${key} ${String(await readAll(await store.get(bucket, key)))}`;
   return (await Promise.all(objects.map(read))).join();
 }
 

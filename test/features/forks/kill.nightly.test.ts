@@ -28,7 +28,7 @@ function write(client: S3Client, number: number, round: number) {
 }
 
 async function blocksIn(dev: DevProcess): Promise<number> {
-  return (await dev.status()).volumes.reduce((sum, { blocks = 0 }) => sum + blocks, 0);
+  return (await dev.status()).volumes.reduce((sum, { blocks }) => sum + blocks, 0);
 }
 
 test('the fork is one point of the sequence, and outlives its source', { timeout: 1_200_000 }, async () => {

@@ -63,7 +63,7 @@ test('a fork that is made while a site is down gets that site when it returns', 
   await untilInSync(sites, 'frozen');
 });
 
-test('a pair protects a fork and removes it in both sites, but leaves alone one whose source has opted out', async () => {
+test('a pair protects a fork unless its source has opted out, and removes it in both sites', async () => {
   await using network = new VirtualNetwork();
   const { east, west, sites, protect } = await startPair(network);
   await watchingLogs(sites, {}, async () => {

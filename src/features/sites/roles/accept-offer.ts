@@ -82,8 +82,8 @@ export async function acceptOffer(deps: SiteDependencies, offer: Offer, options:
 
 /**
  * Returns this site's record for another site's bucket, without roles. Each site chooses how it stores a bucket, so the
- * copy keeps what an operator has set for the placeholder, or for the deleted bucket that returns. A fork is stored like
- * its source, because only then do the two share their blocks.
+ * copy keeps what an operator has set for the placeholder, or for the deleted bucket that returns. A fork is stored
+ * like its source, because only then do the two share their blocks.
  */
 export async function copyOf(
   { context: { kv, bucketDefaults } }: SiteDependencies,
