@@ -78,6 +78,36 @@ describe.skipIf(noBrowser)(`checkpoints in the console${needsBrowser}`, () => {
     }
   });
 
+  test('shows the data and the notes as text, and a fork that is gone', async () => {
+    await using sites = await startJoinedSites(['east'], { adminListen: '127.0.0.1:0' });
+    const { east } = sites;
+    const { copyset, save } = await trainerAt(east);
+    await save('a', 1);
+    for (const [step, fork] of [
+      [2, 'train-v2'],
+      [3, 'train-v3'],
+    ] as const) {
+      await copyset(`bucket fork s3://runs/a/step-1/ ${fork} --read-only`);
+      await save('a', step);
+      const notes = '--note loss=1.93 --note why=<b>bold</b>';
+      await copyset(`checkpoint commit s3://runs/a/step-${step}/ --step ${step} --data s3://${fork} ${notes}`);
+    }
+    await copyset('bucket rm train-v2 --yes --force');
+
+    await using visit = await browser.open(east.admin, east.server.credentials, '/objects/runs?prefix=a/');
+    const rows = rowsOf(visit, 'Checkpoints');
+    await rows.first().waitFor();
+    expect(await rows.allTextContents()).toEqual([
+      expect.stringContaining('s3://train-v3 loss=1.93why=<b>bold</b>'),
+      expect.stringContaining('s3://train-v2 missing'),
+      expect.not.stringContaining('s3://'),
+    ]);
+    await visit.review('checkpoint-data');
+    expect(await rows.getByRole('link', { name: 's3://' }).allTextContents()).toEqual(['s3://train-v3']);
+    await rows.getByRole('link', { name: 's3://train-v3' }).click();
+    await rowsOf(visit, 'Objects').getByRole('link', { name: 'a/' }).waitFor();
+  });
+
   test('shows where they are safe, also while a site is down, keeps one, and removes a rule', async () => {
     await using sites = await startJoinedSites(['east', 'west'], { adminListen: '127.0.0.1:0' });
     const { east, west } = sites;

@@ -54,9 +54,11 @@ test('the commands show the data and the notes, also in a copy, and notice a for
   expect((await sandbox.run('wait', step)).code).toBe(0);
 
   const { store } = sandbox.api.storage;
+  const remove = () =>
+    sandbox.setFork('train-v3', { isReadOnly: undefined }).then(() => store.deleteBucket('train-v3'));
   for (const [state, text, act] of [
     ['replaced', 'another bucket has its name', () => sandbox.setFork('train-v3', { id: '04' })],
-    ['missing', 'was removed', () => store.deleteBucket('train-v3')],
+    ['missing', 'was removed', remove],
   ] as const) {
     await act();
     expect((await sandbox.text('checkpoint', 'ls', run)).out).toContain(`s3://train-v3 (${state})`);

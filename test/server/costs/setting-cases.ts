@@ -2,6 +2,7 @@
 import { operations } from '../../../src/api/s3/operations/operations.ts';
 import { memoize } from '../../../src/base/collections/memoize.ts';
 import { KiB } from '../../../src/base/units.ts';
+import { maxData, maxNoteBytes } from '../../../src/contracts/checkpoints/provenance.ts';
 import {
   askMany,
   deepFolder,
@@ -14,6 +15,7 @@ import {
 } from '../../support/costly/inputs.ts';
 import { sized } from '../../support/size.ts';
 import type { Case } from './case.ts';
+import { hubBucket, largestRepository, refName } from './hub-repositories.ts';
 import { askS3, type Details, s3Case } from './s3-case.ts';
 import { lockableHuge, newBucket, newName, type World } from './world.ts';
 
@@ -191,6 +193,19 @@ export const ruleCases: readonly Case[] = [
     await fillStep(world, 0);
     return { query: { prefix: deepFolder, step: '1' }, contains: ['"intact"', 1] };
   }),
+  s3Case(
+    'CommitCopysetCheckpoint',
+    async (world) => {
+      await largestRepository(world);
+      const path = await newBucket(world);
+      await world.tenant.ask({ method: 'PUT', path: `${path}/1.pt`, body: 'x' });
+      const data = JSON.stringify(times(maxData, (at) => `hf://team/largest@${refName('tag', at)}`));
+      const notes = JSON.stringify({ a: '"'.repeat(maxNoteBytes - 1) });
+      const query = { prefix: '1.pt', step: '1', data, notes, hub: (await hubBucket(world)).slice(1) };
+      return { path, query, contains: ['"present"', 1] };
+    },
+    'with the most data and notes',
+  ),
   ruleCase('PutCopysetCheckpointRule', { body: JSON.stringify({ ...deepRule(1), keep: 2 }).padEnd(8 * KiB) }),
   ruleCase('GetCopysetCheckpointRules', { contains: ['"pattern"', ruleCount] }),
   ruleCase('ListCopysetCheckpoints', {}),
