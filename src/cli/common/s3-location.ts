@@ -19,10 +19,7 @@ const bucketNamePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{1,253}[A-Za-z0-9]$/;
 export function parseLocation(text: string): Location {
   if (text.startsWith(scheme)) return parseS3Location(text);
   if (text.startsWith('hf://'))
-    throw new CopysetError(
-      'request.invalid',
-      `${text} can only be the source of \`copyset cp\`; \`hf upload\` writes there`,
-    );
+    throw new CopysetError('request.invalid', `${text} can only be the source or the target of \`copyset cp\``);
   if (/^(?:[a-z][a-z\d+.-]*:\/\/|s3:\/|~[\w-]*(?:\/|$))/i.test(text) || namesHost(text)) {
     const advice = text.startsWith('~') ? 'Copyset does not expand ~' : 'objects are at s3://BUCKET/KEY';
     throw new CopysetError('request.invalid', `"${text}": ${advice}. For a local path of that name, put ./ before it`);

@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { MiB } from '../../base/units.ts';
 import { printDetails } from '../../contracts/hub/details.ts';
-import type { HubFile } from '../../contracts/hub/documents.ts';
+import type { Commit, HubFile, RepositoryDocument } from '../../contracts/hub/documents.ts';
 import { isCommitId, isFilePath, isRepositoryId } from '../../contracts/hub/layout.ts';
 import { refusal, unreachable } from './failure.ts';
 
@@ -19,6 +19,10 @@ export type RevisionInfo = {
   /** The task, the tags and similar fields, as contracts/hub/details.ts prints them. */
   readonly details: string;
 };
+
+export type Refs = Pick<RepositoryDocument, 'branches' | 'tags'>;
+
+export type CommitInfo = Pick<Commit, 'id' | 'title' | 'description' | 'author' | 'createdAt'>;
 
 const gitId = v.pipe(v.string(), v.check(isCommitId));
 const size = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
@@ -44,9 +48,18 @@ const treeSchema = v.array(
   ]),
 );
 
-const branchesSchema = v.object({
-  branches: v.array(v.object({ name: v.pipe(v.string(), v.maxLength(1000)), targetCommit: gitId })),
-});
+const refList = v.array(v.object({ name: v.pipe(v.string(), v.maxLength(1000)), targetCommit: gitId }));
+const refsSchema = v.object({ branches: refList, tags: v.nullish(refList, []) });
+
+const commitsSchema = v.array(
+  v.object({
+    id: gitId,
+    title: v.string(),
+    message: v.nullish(v.string(), ''),
+    authors: v.nullish(v.array(v.object({ user: v.nullish(v.string()) })), []),
+    date: v.pipe(v.string(), v.isoTimestamp(), v.transform(Date.parse), v.finite()),
+  }),
+);
 
 const publisherSchema = v.object({ trustedKernelPublisher: v.nullish(v.boolean()) });
 
@@ -69,8 +82,21 @@ export function parseRevision(text: string, what: string): RevisionInfo {
   return { id, commit: sha, ...access, modifiedAtMs, details: printDetails(rest) };
 }
 
-export function parseBranches(text: string, what: string): { name: string; commit: string }[] {
-  return parse(branchesSchema, text, what).branches.map(({ name, targetCommit }) => ({ name, commit: targetCommit }));
+export function parseRefs(text: string, what: string): Refs {
+  const { branches, tags } = parse(refsSchema, text, what);
+  const convert = (refs: typeof branches) => refs.map(({ name, targetCommit }) => ({ name, commit: targetCommit }));
+  return { branches: convert(branches), tags: convert(tags) };
+}
+
+/** Returns the commits on one page of a history. Texts are cut to the lengths that a stored commit may have. */
+export function parseCommits(text: string, what: string): CommitInfo[] {
+  return parse(commitsSchema, text, what).map(({ id, title, message, authors, date }) => ({
+    id,
+    title: title.slice(0, 10_000),
+    description: message.slice(0, 100_000) || undefined,
+    author: authors[0]?.user?.slice(0, 10_000),
+    createdAt: new Date(date).toISOString(),
+  }));
 }
 
 export function parseIsTrusted(text: string, what: string): boolean {

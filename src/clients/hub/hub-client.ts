@@ -16,7 +16,17 @@ import { GiB } from '../../base/units.ts';
 import { type HubFile, maxDocumentBytes, maxFiles } from '../../contracts/hub/documents.ts';
 import { isCommitId, type RepositoryName, repositoryTypes } from '../../contracts/hub/layout.ts';
 import { matches } from '../../contracts/hub/namespaces.ts';
-import { parseBranches, parseIsTrusted, parseRevision, parseTree, type RevisionInfo, readText } from './answers.ts';
+import {
+  type CommitInfo,
+  parseCommits,
+  parseIsTrusted,
+  parseRefs,
+  parseRevision,
+  parseTree,
+  type Refs,
+  type RevisionInfo,
+  readText,
+} from './answers.ts';
 import { headerOf, isTransient, refusal, type Subject, unreachable } from './failure.ts';
 import { isThrottled, retryPatiently } from './limits.ts';
 import { nextUrl, Requests, type Response } from './requests.ts';
@@ -129,10 +139,23 @@ export class HubClient {
     return info;
   }
 
-  async listBranches(name: RepositoryName, options: CallOptions = {}) {
+  async listRefs(name: RepositoryName, options: CallOptions = {}): Promise<Refs> {
     const url = new URL(`${this.endpoint}/api/${name.type}/${name.id}/refs`);
-    const what = `the branches of ${name.id} at ${this.endpoint}`;
-    return (await this.#getJson(url, { what, missing: 'RepoNotFound', ...options }, parseBranches)).value;
+    const what = `the branches and tags of ${name.id} at ${this.endpoint}`;
+    return (await this.#getJson(url, { what, missing: 'RepoNotFound', ...options }, parseRefs)).value;
+  }
+
+  /** Yields the history of a revision, beginning with its own commit. Rejects with `request.too_large` if it never ends. */
+  async *listCommits(name: RepositoryName, revision: string, options: CallOptions = {}): AsyncGenerator<CommitInfo> {
+    const request = { what: `the history of ${this.#what(name, revision)}`, missing: 'RevisionNotFound' } as const;
+    let url = new URL(`${this.endpoint}/api/${name.type}/${name.id}/commits/${encodeURIComponent(revision)}`);
+    for (let pages = 0; pages < maxPages; pages++) {
+      const { value, next } = await this.#getJson(url, { ...request, ...options }, parseCommits);
+      yield* value;
+      if (next === undefined) return;
+      url = next;
+    }
+    throw new CopysetError('request.too_large', `${request.what} has more than ${maxPages} pages`);
   }
 
   /** Whether the hub trusts the kernels of an organization. Rejects with `RepoNotFound` for any other namespace. */

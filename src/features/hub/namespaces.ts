@@ -115,14 +115,30 @@ export async function admitNamespace({ bucket, identity, mirror }: HubCall, name
     );
   }
   if (state !== undefined) return;
-  const by = identity.kind === 'anonymous' ? 'anonymous' : identity.accessKeyId;
   try {
-    await note(bucket, namespace, found === 'mirrored' ? 'mixed' : 'local', by);
+    await note(bucket, namespace, found === 'mirrored' ? 'mixed' : 'local', authorOf(identity));
   } catch (error) {
     if (!isFull(error)) throw error;
     // A bucket without an upstream needs no entry, and must not get a limit on its namespaces.
     if (mirror !== undefined) throw hubError('Forbidden', (error as Error).message);
   }
+}
+
+/**
+ * Records a namespace before an import, so that its other names are served as before. Without an entry, it would become
+ * local with its last mirror, or stop being local with its first one. Rejects with status 403 if the list is full.
+ */
+export async function keepNamespace({ bucket, identity }: HubCall, name: RepositoryName): Promise<void> {
+  const namespace = namespaceOf(name);
+  if (stateOf(await readNamespaces(bucket), namespace) !== undefined) return;
+  const state = (await surveyNamespace(bucket, namespace)) === 'own' ? 'local' : 'mixed';
+  await note(bucket, namespace, state, authorOf(identity)).catch((error: unknown) =>
+    Promise.reject(isFull(error) ? hubError('Forbidden', (error as Error).message) : error),
+  );
+}
+
+function authorOf(identity: HubCall['identity']): string {
+  return identity.kind === 'anonymous' ? 'anonymous' : identity.accessKeyId;
 }
 
 function isFull(error: unknown): boolean {

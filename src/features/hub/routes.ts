@@ -1,5 +1,7 @@
 /** The table of all routes of the Hub API. */
 import { hubError } from './errors.ts';
+import { importRoute } from './mirror/import.ts';
+import { publishRoute } from './publish.ts';
 import type { HubCall, Route } from './route.ts';
 import { accessRoutes } from './routes/access.ts';
 import { commitRoutes } from './routes/commit.ts';
@@ -26,6 +28,8 @@ export const routes: readonly Route[] = [
   ...historyRoutes,
   ...searchRoutes,
   publisherRoute,
+  publishRoute,
+  importRoute,
   ...metadataRoutes,
   ...downloadRoutes,
 ];

@@ -3,11 +3,14 @@
  * limits the size of responses, refuses tokens and limits the rate as the source of huggingface_hub 2.10 describes:
  * see `http_get` in file_download.py, and `hf_raise_for_status` in utils/_http.py.
  */
+import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 
 export type Relayed = { readonly path: string; readonly range: string | undefined; readonly token: string | undefined };
+
+type Refs = { readonly tags: readonly { readonly targetCommit: string }[] };
 
 /** The CDN refuses larger responses. The relay does not know the size of a file, so it always demands both ends. */
 const maxResponseBytes = 50e9;
@@ -26,6 +29,8 @@ export class UpstreamRelay implements Disposable {
   description: object = {};
   /** The next answer waits for this promise. */
   delay: Promise<void> | undefined;
+  /** The answers for the paths that match wait for this promise. */
+  hold: { readonly paths: RegExp; readonly until: Promise<void> } | undefined;
   /** The organizations whose kernels are trusted. */
   readonly publishers = new Set<string>();
   /** Maps old names of repositories to their current ones. */
@@ -92,6 +97,7 @@ export class UpstreamRelay implements Disposable {
     const { delay } = this;
     this.delay = undefined;
     await delay;
+    if (this.hold?.paths.test(path)) await this.hold.until;
     if (this.failure === 'hang') return;
     if (this.failure === 'reset') return void response.destroy();
     if (this.failure !== undefined) return void response.writeHead(this.failure).end();
@@ -105,12 +111,21 @@ export class UpstreamRelay implements Disposable {
     const sent = { 'accept-encoding': 'identity', ...(range && { range }), ...(authorization && { authorization }) };
     const answer = await fetch(this.#target + path, { headers: sent });
     const kept = [...answer.headers].filter(([name]) => /^(?:content-range$|x-error-)/.test(name));
+    const link = answer.headers.get('link')?.replace(this.#target, this.url);
+    if (link !== undefined) kept.push(['link', link]);
     response.writeHead(answer.status, { ...Object.fromEntries(kept), 'x-xet-hash': 'of the upstream' });
     if (answer.ok && path.includes('/revision/'))
       response.end(JSON.stringify({ ...((await answer.json()) as object), ...this.description }));
+    else if (answer.ok && path.endsWith('/refs')) response.end(this.#withTagObjects((await answer.json()) as Refs));
     else if (answer.ok && path.includes('/resolve/')) await this.#sendFile(await answer.bytes(), response);
     else if (this.pretendedBytes === undefined) response.end(await answer.bytes());
     else response.end((await answer.text()).replace(/"size":\d{7,}/g, `"size":${this.pretendedBytes}`));
+  }
+
+  /** In Git, the target of a tag with a message is an object of its own. */
+  #withTagObjects(refs: Refs): string {
+    const tags = refs.tags.map((tag) => ({ ...tag, targetCommit: hash('sha1', tag.targetCommit) }));
+    return JSON.stringify({ ...refs, tags });
   }
 
   /** Returns false if the request is for the upstream to answer. */

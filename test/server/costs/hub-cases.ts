@@ -4,11 +4,12 @@ import { expect } from 'vitest';
 import { defaultS3Limits } from '../../../src/api/s3/limits.ts';
 import { GiB, KiB, MiB } from '../../../src/base/units.ts';
 import { maxFiles } from '../../../src/contracts/hub/documents.ts';
+import { stagingPrefix } from '../../../src/contracts/hub/intake.ts';
 import { type RepositoryType, repositoryKey } from '../../../src/contracts/hub/layout.ts';
 import { findRoute } from '../../../src/features/hub/routes.ts';
 import { type Line, lines, pointerOf } from '../../features/hub/uploader.ts';
 import { fileOf, shardOf, xorbOf } from '../../features/hub/xet/messages.ts';
-import { askMany, pageEntries, times } from '../../support/costly/inputs.ts';
+import { askMany, deepFolder, pageEntries, putHuge, times } from '../../support/costly/inputs.ts';
 import { maxDataBytes } from '../../support/costly/tenant.ts';
 import { type Case, type Exchange, prepareExchange } from './case.ts';
 import {
@@ -24,9 +25,9 @@ import {
   refCount,
   refName,
 } from './hub-repositories.ts';
-import { newName, type World } from './world.ts';
+import { mirrorBucket, newName, type World } from './world.ts';
 
-type Details = Partial<Exchange> & { readonly params?: Readonly<Record<string, string>> };
+type Details = Partial<Exchange> & { readonly params?: Readonly<Record<string, string>>; readonly bucket?: string };
 
 const usualParams = {
   type: 'models',
@@ -48,7 +49,7 @@ function hubCase(operation: string, describe?: (world: World) => Details | Promi
     return await prepareExchange(world, route.name, {
       ...details,
       method,
-      path: `/_hf${await hubBucket(world)}${path}`,
+      path: `/_hf${details?.bucket ?? (await hubBucket(world))}${path}`,
     });
   };
   return { operation, variant, prepare };
@@ -132,7 +133,33 @@ function committing(changes: () => Line[]) {
   });
 }
 
+/** Describes a request to publish a folder with many small files, and with one large file. */
+async function manyCopies(world: World): Promise<Details> {
+  const [id, folder] = [await newRepository(world), 'f'.repeat(16)];
+  const prefix = `${await hubBucket(world)}/${stagingPrefix({ type: 'models', id, isPrivate: false }, folder)}`;
+  const pathOf = (at: number) => prefix + `${deepFolder}${at}`.padEnd(900, 'f');
+  await askMany(world.tenant, changedFiles, (at) => ({ method: 'PUT', path: pathOf(at), body: `${at}` }));
+  await putHuge(
+    world.tenant,
+    { bucket: (await hubBucket(world)).slice(1), key: 'large' },
+    GiB / 2,
+    randomBytes(5 * MiB),
+  );
+  const headers = { 'x-amz-copy-source': `${await hubBucket(world)}/large` };
+  await world.tenant.ask({ method: 'PUT', path: `${prefix}large`, headers });
+  const request = { folder, files: changedFiles + 1, summary: 's'.repeat(10_000) };
+  return { params: { id }, ...largestJson(request, 64 * KiB), contains: ['"commit"', 1] };
+}
+
+async function manyUpstreamFiles({ upstream }: World): Promise<Details> {
+  const id = `team/${newName()}`;
+  await upstream.add(id, Object.fromEntries(times(changedFiles, (at) => [listedPath(at), `${at % 50}`])));
+  return { bucket: `/${mirrorBucket}`, params: { id }, ...largestJson({}, KiB), contains: ['"imported"', 1] };
+}
+
 const changeCases = [
+  hubCase(`POST ${repository}/publish/:revision`, manyCopies),
+  hubCase(`POST ${repository}/import`, manyUpstreamFiles),
   hubCase(`POST ${repository}/branch/:name`, () => ({ params: { name: refName('new', 0) }, ...largestJson({}) })),
   hubCase(`DELETE ${repository}/branch/:name`, () => ({ params: { name: refName('branch', 0) } })),
   hubCase(`POST ${repository}/tag/:name`, () => ({

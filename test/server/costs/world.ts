@@ -9,6 +9,7 @@ import { json } from 'node:stream/consumers';
 import { vi } from 'vitest';
 import { memoize } from '../../../src/base/collections/memoize.ts';
 import { GiB, MiB } from '../../../src/base/units.ts';
+import { startUpstream } from '../../features/hub/mirror-setup.ts';
 import { putDeepKeys, putHuge } from '../../support/costly/inputs.ts';
 import { startSharedSite } from '../../support/costly/site.ts';
 import { StolenEdge } from '../../support/costly/stolen-edge.ts';
@@ -16,6 +17,8 @@ import { sized } from '../../support/size.ts';
 import type { Cost } from './probe.ts';
 
 export type World = Awaited<ReturnType<typeof startWorld>>;
+
+export const mirrorBucket = 'mirror';
 
 export const hugeBytes = sized({ sample: 40, full: 1000 }) * GiB;
 
@@ -26,17 +29,23 @@ export async function startWorld(deepKeyCount: number) {
   stack.defer(() => void vi.unstubAllEnvs());
   vi.stubEnv('TEST_PROBE_FOLDER', probes);
   vi.stubEnv('NODE_OPTIONS', `${process.env.NODE_OPTIONS ?? ''} --import=${new URL('probe.ts', import.meta.url).href}`);
+  const upstream = stack.use(await startUpstream());
+  await upstream.openToEveryone();
+  const mirroring = ['--hub-upstream', upstream.relay.url, '--hub-bucket', mirrorBucket];
   // Without data threads, the main thread does all the work.
-  const site = stack.use(await startSharedSite('--threads', '0', '--webhooks', 'hook=http://127.0.0.1:1/'));
+  const site = stack.use(
+    await startSharedSite('--threads', '0', '--webhooks', 'hook=http://127.0.0.1:1/', ...mirroring),
+  );
   const { bucket } = site;
   const tenant = await site.addTeam('tenant');
   const edge = stack.use(new StolenEdge(site.grant.token));
+  await tenant.ask({ method: 'PUT', path: `/${mirrorBucket}` });
   const seed = randomBytes(5 * MiB);
   await tenant.ask({ method: 'PUT', path: `/${bucket}/a-seed`, body: seed });
   await putHuge(tenant, { bucket, key: 'a-huge' }, hugeBytes, seed);
   await putDeepKeys(tenant, bucket, deepKeyCount);
   const running = stack.move();
-  return { ...site, tenant, edge, probes, [Symbol.asyncDispose]: () => running.disposeAsync() };
+  return { ...site, tenant, edge, probes, upstream, [Symbol.asyncDispose]: () => running.disposeAsync() };
 }
 
 /** Returns what the work has cost each server. */

@@ -86,6 +86,14 @@ const pull = defineCommand({
 
 const repositoryArgument = { name: 'repository', text: '[datasets/|kernels/]NAMESPACE/NAME' };
 
+const importCommand = defineCommand({
+  name: 'hub import',
+  text: "take over a repository from the mirror's upstream, with its commit ids, branches and tags, and make it local",
+  arguments: [{ name: 'repository', text: '[datasets/]NAMESPACE/NAME' }],
+  options: ['importedDepth', 'dryRun', ...hubOptionNames],
+  run: async (call, context) => (await import('../hub/import.ts')).importRepository(call, context),
+});
+
 const prune = defineCommand({
   name: 'hub prune',
   text: 'list the old commits of a repository that no branch or tag names, and delete them if you confirm',
@@ -114,4 +122,4 @@ function printForShell(text: string, value: object, { options }: Call<'json'>, {
   terminal.out(`${options.json ? JSON.stringify(value) : text}\n`);
 }
 
-export const hubCommands: readonly Command[] = [token, ls, path, pull, prune, rm, namespacesCommand];
+export const hubCommands: readonly Command[] = [token, ls, path, pull, importCommand, prune, rm, namespacesCommand];

@@ -7,6 +7,7 @@ import { type Command, exitCodes } from '../../../clients/terminal/command.ts';
 import { connectS3, endpointOptionNames } from '../../common/connect-s3.ts';
 import { parseBucket, parseS3Location } from '../../common/s3-location.ts';
 import { headObject } from '../head-object.ts';
+import { publishOptionNames } from '../hub/hub-location.ts';
 import { defineCommand } from '../options/table.ts';
 import { listExtra, runTransfers, sharedNames, transferOptionNames } from '../transfer/run-transfers.ts';
 import { rm } from './rm.ts';
@@ -73,13 +74,19 @@ const cp = defineCommand({
   text: 'copy files to a bucket, objects to files, or objects to other objects; -r copies only what changed',
   arguments: [
     { name: 'from', text: `hf://[datasets/]NAMESPACE/NAME[@REVISION][/PATH], ${fromAndTo[0].text}` },
-    fromAndTo[1],
+    { name: 'to', text: `hf://[datasets/]NAMESPACE/NAME[@BRANCH][/PATH] for objects, ${fromAndTo[1].text}` },
   ],
-  options: [...transferOptionNames, 'versionId', 'force', 'dryRun', 'exclude', 'include'],
-  run: async (call, context) =>
-    call.args[0]?.startsWith('hf://')
-      ? (await import('../hub/copy-from-hub.ts')).copyFromHub(call, context)
-      : runTransfers(call, context, call.options),
+  options: [...transferOptionNames, 'versionId', 'force', 'dryRun', 'exclude', 'include', ...publishOptionNames],
+  run: async (call, context) => {
+    const [fromHub, toHub] = call.args.map((each) => each.startsWith('hf://'));
+    if (toHub) return await (await import('../hub/copy-to-hub.ts')).copyToHub(call, context);
+    if (publishOptionNames.some((name) => call.options[name])) {
+      const flags = '--bucket, --public, --message and --allow-other-encryption';
+      throw new CopysetError('request.invalid', `${flags} need an hf:// target; HF_ENDPOINT names the hub of a source`);
+    }
+    if (fromHub) return await (await import('../hub/copy-from-hub.ts')).copyFromHub(call, context);
+    return await runTransfers(call, context, call.options);
+  },
 });
 
 const sync = defineCommand({

@@ -1,4 +1,6 @@
 /** Connects to the Hub API of a bucket, with the endpoint, the key and the certificates of the S3 commands. */
+import { createInterface } from 'node:readline';
+import type { Readable } from 'node:stream';
 import type { Retrying } from '../../../base/async/retry.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
@@ -10,6 +12,7 @@ import { headerOf } from '../../../clients/hub/failure.ts';
 import { HubClient } from '../../../clients/hub/hub-client.ts';
 import { limitOf, retryPatiently } from '../../../clients/hub/limits.ts';
 import type { CommandContext } from '../../../clients/terminal/command.ts';
+import type { WorkEvent } from '../../../contracts/hub/intake.ts';
 import type { endpointOptionNames } from '../../common/connect-s3.ts';
 import { parseBucket } from '../../common/s3-location.ts';
 import type { Call } from '../options/table.ts';
@@ -30,6 +33,7 @@ const codes: Readonly<Record<number, ErrorCode>> = {
   403: 'access.denied',
   404: 'not_found',
   409: 'conflict',
+  413: 'request.too_large',
 };
 
 const retrying: Retrying = {
@@ -54,28 +58,52 @@ export async function connectHub(call: Call<HubOptionName>, context: CommandCont
     clock: systemClock,
     random: systemRandom,
   });
-  /** Sends one request to a path below the endpoint, and returns the text of the reply. It is not retried. */
-  const send = async (method: string, path: string, { json, ...more }: Extras = {}): Promise<string> => {
-    const { origin, pathname } = new URL(endpoint);
+  const { origin, pathname } = new URL(endpoint);
+  const failed = (cause: Error): never => {
+    if (isCopysetError(cause, 'request.invalid')) throw cause;
+    throw new CopysetError('not_serving', `the request to ${origin} has failed: ${cause.message}`, { cause });
+  };
+  const open = async (method: string, path: string, { json, ...more }: Extras): Promise<Readable> => {
     const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json', ...more.headers };
     const request = { origin, path: pathname + path, method, headers, body: json ? JSON.stringify(json) : null };
-    const failed = (cause: Error): never => {
-      if (isCopysetError(cause, 'request.invalid')) throw cause;
-      throw new CopysetError('not_serving', `the request to ${origin} has failed: ${cause.message}`, { cause });
-    };
     const response = await dispatcher
       .request({ ...request, headersTimeout: silenceMs, bodyTimeout: silenceMs })
       .catch(failed);
-    const text = await readText(response.body, endpoint).catch(failed);
-    if (response.statusCode < 300) return text;
+    if (response.statusCode < 300) return response.body;
+    await response.body.dump();
     const message =
       headerOf(response.headers, 'x-error-message') || `${origin} answers with status ${response.statusCode}`;
-    const details = limitOf(response.statusCode, response.headers);
-    const error = new CopysetError(codes[response.statusCode] ?? 'not_serving', message, { details });
+    const error = errorOf(response.statusCode, message, limitOf(response.statusCode, response.headers));
     onAttempt(error);
     throw error;
   };
+  /** Sends one request to a path below the endpoint, and returns the text of the reply. It is not retried. */
+  const send = async (method: string, path: string, extras: Extras = {}): Promise<string> =>
+    await readText(await open(method, path, extras), endpoint).catch(failed);
   /** Like `send`, but repeats the request after a broken connection, and waits while the server asks for that. */
   const get = (path: string, extras?: Extras) => retryPatiently(() => send('GET', path, extras), retrying);
-  return { bucket, client, send, get, [Symbol.asyncDispose]: () => client.close() };
+  /** Posts a request whose reply reports its progress, and resolves with its result. It is not retried. */
+  const follow = async <Progress, Result>(path: string, json: object, onProgress: (progress: Progress) => void) => {
+    const input = await open('POST', path, { json });
+    const readEnd = async () => {
+      for await (const line of createInterface({ input })) {
+        const event = JSON.parse(line) as WorkEvent<Progress, Result>;
+        if (!('progress' in event)) return event;
+        onProgress(event.progress);
+      }
+      throw new Error('the reply has ended early');
+    };
+    const end = await readEnd().catch((cause: Error) =>
+      failed(new Error(`${cause.message}; run the command again`, { cause })),
+    );
+    if ('error' in end) throw errorOf(end.status, end.error);
+    return end.result;
+  };
+  return { bucket, client, send, get, follow, [Symbol.asyncDispose]: () => client.close() };
+}
+
+export type HubConnection = Awaited<ReturnType<typeof connectHub>>;
+
+function errorOf(status: number, message: string, details: CopysetError['details'] = {}): CopysetError {
+  return new CopysetError(codes[status] ?? 'not_serving', message, { details });
 }

@@ -5,6 +5,9 @@ import type { RepositoryName } from '../../../contracts/hub/layout.ts';
 
 export type HubLocation = RepositoryName & { readonly revision: string | undefined; readonly path: string };
 
+/** The options of `cp` that apply only if its target is in a hub. */
+export const publishOptionNames = ['publishedBucket', 'public', 'message', 'allowOtherEncryption'] as const;
+
 export const revisionForm = '[datasets/|kernels/]NAMESPACE/NAME[@REVISION]';
 
 /**

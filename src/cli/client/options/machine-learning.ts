@@ -53,6 +53,21 @@ export const machineLearningOptions = inTopic('Machine learning', {
     'the token expires after this time; by default it ends only with its key',
   ),
   repositoryBucket: { ...option(anyText('BUCKET'), 'hub', 'the bucket that holds the repositories'), flag: 'bucket' },
+  publishedBucket: {
+    ...optional(anyText('BUCKET'), 'the bucket of an hf:// target; by default that in HF_ENDPOINT, or else `hub`'),
+    flag: 'bucket',
+  },
+  public: option(switchValue, false, 'create the repository of an hf:// target as a public one'),
+  message: optional(anyText('TEXT'), 'the title of the commit to an hf:// target; by default it names the source'),
+  allowOtherEncryption: option(
+    switchValue,
+    false,
+    "publish encrypted objects although the hub's bucket encrypts with another key, or not at all",
+  ),
+  importedDepth: {
+    ...optional(integer(1, 10_000), 'number of commits to import of each branch and tag; by default all'),
+    flag: 'depth',
+  },
   keptCommits: {
     ...option(integer(0, 1_000_000), 10, 'number of newest commits to keep, besides those of branches and tags'),
     flag: 'keep',

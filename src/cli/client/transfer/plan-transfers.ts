@@ -232,7 +232,7 @@ async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: Tran
 }
 
 /** Lists the objects under a prefix. Fails if there are none, because the prefix is then probably misspelled. */
-async function* objectsBelow({ bucket, key }: S3Location, context: TransferContext) {
+export async function* objectsBelow({ bucket, key }: S3Location, context: Pick<TransferContext, 'client'>) {
   const prefix = prefixBelow(key);
   let isEmpty = true;
   for await (const { objects } of context.client.list(bucket, { prefix })) {
@@ -260,7 +260,7 @@ export function lastName(key: string): string {
   return key.slice(key.lastIndexOf('/') + 1);
 }
 
-function withKey(location: S3Location): S3Location {
+export function withKey(location: S3Location): S3Location {
   if (location.key !== '') return location;
   throw new CopysetError(
     'request.invalid',

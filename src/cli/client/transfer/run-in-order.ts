@@ -83,7 +83,7 @@ export function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<Transfe
   });
 }
 
-function sourceIsIncomplete(lastFile: string): CopysetError {
+export function sourceIsIncomplete(lastFile: string): CopysetError {
   const problem = `not replaced, because ${lastFile} marks its folder as complete, and the source has no such file`;
   return new CopysetError('conflict', `${problem}; wait until the source is complete, or delete or exclude that file`);
 }

@@ -11,7 +11,7 @@ import type { Upstream } from './upstream.ts';
 export type MirrorContext = {
   readonly settings: MirrorSettings;
   readonly upstream: Upstream;
-  readonly localNamespaces: LocalNamespaces;
+  readonly localNamespaces: Pick<LocalNamespaces, 'refuse'>;
   readonly clock: Clock;
   readonly random: Random;
   readonly audit: AuditLog;

@@ -7,12 +7,13 @@
 import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Requester } from '../../../base/teams/fair-shares.ts';
-import type { RevisionInfo } from '../../../clients/hub/answers.ts';
+import type { Refs, RevisionInfo } from '../../../clients/hub/answers.ts';
 import type { HubFile } from '../../../contracts/hub/documents.ts';
 import type { RepositoryName, RepositoryPlace } from '../../../contracts/hub/layout.ts';
 import type { WriteOrigin } from '../../../contracts/s3/notifications.ts';
 import type { UploadId } from '../../../contracts/storage/ids.ts';
 import type { HubBucket, Repository } from '../hub-bucket.ts';
+import type { History, HistoryRequest } from './history.ts';
 
 export type MirrorSettings = {
   /** Only this bucket mirrors, so that the users of other buckets cannot use the operator's token. */
@@ -53,11 +54,18 @@ export type MirrorCalls = {
   update(request: Update): undefined;
   /** Starts to fetch a file if necessary. Returns when the progress differs from `knownBytes`, or after a while. */
   fetch(request: MirroredFile & { readonly knownBytes: number }): Progress | 'waiting' | 'stored';
+  /** These three only ask the upstream, and store nothing. `revision` is the id of a commit. */
+  readHistory(request: HistoryRequest): History;
+  listRefs(request: { readonly name: RepositoryName }): Refs;
+  listFiles(request: RevisionName): HubFile[];
 };
+
+/** An import may ask for a name in a local namespace, and waits while the upstream limits the rate. */
+export type Purpose = 'read' | 'import';
 
 export type MirrorMessage = {
   [Verb in keyof MirrorCalls]: { verb: Verb; request: Parameters<MirrorCalls[Verb]>[0]; cause: Cause };
-}[keyof MirrorCalls];
+}[keyof MirrorCalls] & { readonly purpose: Purpose };
 
 /**
  * The half in the main thread, as requests see it. No wrapper applies to this call: the operator has named the mirror's
@@ -74,9 +82,10 @@ export async function askMirror<Verb extends keyof MirrorCalls>(
   { mirror, bucket }: { readonly mirror: MirrorService | undefined; readonly bucket: HubBucket },
   verb: Verb,
   request: Parameters<MirrorCalls[Verb]>[0],
+  purpose: Purpose = 'read',
 ): Promise<ReturnType<MirrorCalls[Verb]>> {
   const { signal, requester, origin } = bucket.options;
-  const message = { verb, request, cause: { requester, origin } } as MirrorMessage;
+  const message = { verb, request, purpose, cause: { requester, origin } } as MirrorMessage;
   return (await present(mirror, 'the mirror').askMirror(message, { signal })) as ReturnType<MirrorCalls[Verb]>;
 }
 

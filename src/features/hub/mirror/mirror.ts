@@ -12,8 +12,9 @@ import { DocumentCache } from '../document-cache.ts';
 import { hubError } from '../errors.ts';
 import { HubBucket } from '../hub-bucket.ts';
 import type { MirrorContext } from './context.ts';
-import type { Cause, MirrorMessage, MirrorSettings } from './contract.ts';
+import type { Cause, MirrorMessage, MirrorSettings, Purpose } from './contract.ts';
 import { Fetches } from './fetches.ts';
+import { readHistory } from './history.ts';
 import { LocalNamespaces } from './local-namespaces.ts';
 import { Prefetches } from './prefetches.ts';
 import { Revisions } from './revisions.ts';
@@ -28,24 +29,37 @@ type MirrorOptions = UpstreamOptions & {
   readonly requireFreeSpace: MirrorContext['requireFreeSpace'];
 };
 
+type Workers = {
+  readonly context: MirrorContext;
+  readonly client: Upstream['client'];
+  readonly revisions: Revisions;
+  readonly fetches: Fetches;
+};
+
 export class Mirror {
   readonly settings: MirrorSettings;
   readonly #options: MirrorOptions;
-  readonly #upstream: Upstream;
-  readonly #revisions: Revisions;
-  readonly #fetches: Fetches;
+  readonly #workers: Readonly<Record<Purpose, Workers>>;
   readonly #prefetches: Prefetches;
   readonly #documents = new DocumentCache();
   readonly #work = new InFlight();
   readonly #stopping = new AbortController();
 
   constructor(options: MirrorOptions) {
-    const { settings, clock, random, audit, requireFreeSpace, isSingleServer = false } = options;
-    this.settings = settings;
+    this.settings = options.settings;
     this.#options = options;
-    const localNamespaces = new LocalNamespaces(clock);
-    this.#upstream = new Upstream(options, (namespace, { signal = this.#stopping.signal }) =>
-      localNamespaces.refuse(this.#bucket({ signal }), namespace),
+    const read = this.#workersFor('read', new LocalNamespaces(options.clock));
+    this.#workers = { read, import: this.#workersFor('import', { refuse: async () => undefined }) };
+    this.#prefetches = new Prefetches(read.context, read.fetches);
+  }
+
+  /** Imports share no answers and no slots with reads, so nothing that only an import may ask reaches a reader. */
+  #workersFor(purpose: Purpose, localNamespaces: MirrorContext['localNamespaces']): Workers {
+    const { settings, clock, random, audit, requireFreeSpace, isSingleServer = false } = this.#options;
+    const upstream = new Upstream(
+      this.#options,
+      (namespace, { signal = this.#stopping.signal }) => localNamespaces.refuse(this.#bucket({ signal }), namespace),
+      purpose,
     );
     const holder = `hub mirror ${newId(random)}`;
     const context = {
@@ -57,24 +71,26 @@ export class Mirror {
       isSingleServer,
       requireFreeSpace,
       localNamespaces,
-      upstream: this.#upstream,
+      upstream,
       run: this.#run.bind(this),
     };
-    this.#revisions = new Revisions(context, (commit, cause) => this.#prefetches.start(commit, cause));
-    this.#fetches = new Fetches(context, this.#revisions);
-    this.#prefetches = new Prefetches(context, this.#fetches);
+    const revisions = new Revisions(context, (commit, cause) => this.#prefetches.start(commit, cause));
+    return { context, client: upstream.client, revisions, fetches: new Fetches(context, revisions) };
   }
 
   /** Implements `MirrorService.askMirror`. */
-  async answer({ verb, request, cause }: MirrorMessage, options: CallOptions = {}): Promise<unknown> {
+  async answer({ verb, request, cause, purpose }: MirrorMessage, options: CallOptions = {}): Promise<unknown> {
     throwIfAborted(this.#stopping.signal);
+    const { client, revisions, fetches } = this.#workers[purpose];
     try {
-      if (verb === 'describe') return await this.#revisions.describe(request, cause, options);
-      if (verb === 'isTrustedPublisher')
-        return await this.#revisions.isTrustedPublisher(request.namespace, cause, options);
-      if (verb === 'update') return await this.#revisions.update(request, cause, options);
-      const state = await this.#fetches.follow(request, cause, options);
-      this.#prefetches.start(request, cause);
+      if (verb === 'describe') return await revisions.describe(request, cause, options);
+      if (verb === 'isTrustedPublisher') return await revisions.isTrustedPublisher(request.namespace, cause, options);
+      if (verb === 'update') return await revisions.update(request, cause, options);
+      if (verb === 'readHistory') return await readHistory(client, request, options);
+      if (verb === 'listRefs') return await client.listRefs(request.name, options);
+      if (verb === 'listFiles') return await client.listFiles(request.name, request.revision, options);
+      const state = await fetches.follow(request, cause, options);
+      if (purpose === 'read') this.#prefetches.start(request, cause);
       return state;
     } catch (error) {
       if (!isCopysetError(error, 'hub.unreachable', 'request.digest_mismatch')) throw error;
@@ -84,20 +100,21 @@ export class Mirror {
   }
 
   status(): MirrorStatus {
-    const { last, client } = this.#upstream;
+    const { last, client } = this.#workers.read.context.upstream;
     const lastRequest = last && { atMs: last.atMs, error: last.error?.message };
-    return { upstream: client.endpoint, bucket: this.settings.bucket, lastRequest, fetches: this.#fetches.running };
+    const fetches = this.#workers.read.fetches.running + this.#workers.import.fetches.running;
+    return { upstream: client.endpoint, bucket: this.settings.bucket, lastRequest, fetches };
   }
 
   isTokenRejected(): Promise<boolean> {
-    return this.#upstream.client.isTokenRejected();
+    return this.#workers.read.client.isTokenRejected();
   }
 
   /** Ends all fetches. Their parts stay, so that the next request continues after them. */
   async stop(): Promise<void> {
     this.#stopping.abort(new CopysetError('closed', 'The server is stopping'));
     await this.#work.settled();
-    await this.#upstream.client.close();
+    for (const { client } of Object.values(this.#workers)) await client.close();
   }
 
   #bucket(options: HubBucket['options']): HubBucket {

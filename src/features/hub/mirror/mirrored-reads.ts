@@ -105,7 +105,7 @@ function staysLocal({ namespaces, sites }: HubCall, name: RepositoryName, stored
 }
 
 /** Whether the error tells what the upstream has refused to the operator's token, which may be a private repository. */
-async function reveals(error: unknown, call: HubCall, name: RepositoryName): Promise<boolean> {
+export async function reveals(error: unknown, call: HubCall, name: RepositoryName): Promise<boolean> {
   if (!isHubError(error, 'UpstreamFailed') || error.details.hasToken !== true || error.details.status !== 403)
     return false;
   return !(await call.may('s3:GetObject', repositoryKey({ ...name, isPrivate: true })));

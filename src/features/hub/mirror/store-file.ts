@@ -26,6 +26,7 @@ import {
   partBytesOf,
   partEnd,
 } from './parts.ts';
+import { copyFile } from './stored-files.ts';
 
 /** A file up to this size is verified before any client gets a byte of it. */
 export const maxSmallBytes = MiB;
@@ -67,7 +68,9 @@ export async function storeFile(context: MirrorContext, bucket: HubBucket, task:
   }
   // The repository may have been deleted or made private while the file was on its way.
   const repository = await readEither({ bucket }, task.place);
-  if (repository?.isPrivate === task.place.isPrivate && isMirror(repository)) return;
+  const isInPlace = repository?.isPrivate === task.place.isPrivate && repository.document.isDeleted !== true;
+  // After an import, the file belongs to a commit of the local repository.
+  if (isInPlace && (isMirror(repository) || (await bucket.readCommit(task.place, task.commit)))) return;
   await bucket.store.delete(bucket.name, keyOf(task), bucket.options);
   throw new CopysetError('closed', `${task.place.id} was deleted or made private during a fetch`);
 }
@@ -94,12 +97,8 @@ async function copyEqualFile(bucket: HubBucket, task: Storing): Promise<boolean>
     for (const equal of (commit && filesByHash(commit).get(hashOf(file))?.slice(0, 4)) ?? []) {
       const source = { place, commit: id, file: { ...file, path: equal.path } };
       if (!(await isStored(bucket, source))) continue;
-      const condition = (info: Parameters<typeof holdsFile>[0]) => {
-        if (!holdsFile(info, file)) throw new CopysetError('conflict', `${info.key} has changed during a copy`);
-      };
-      const writing = { ...options, headers: headersOf(task), condition: fence && { fence } };
-      const from = { bucket: name, key: keyOf(source), condition };
-      if (await orMissing(store.copy(from, { bucket: name, key: keyOf(task) }, writing))) return true;
+      const writing = { headers: headersOf(task), condition: fence && { fence } };
+      if (await copyFile(bucket, file, { source: keyOf(source), key: keyOf(task) }, writing)) return true;
     }
   }
   return false;

@@ -1,15 +1,27 @@
 /** Writes the documents of a revision of the upstream: first the commit, then the repository, and last an alias. */
-import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import { encodeInSteps } from '../../../base/async/steps.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
+import { objectPieces } from '../../../base/text/json.ts';
 import type { RevisionInfo } from '../../../clients/hub/answers.ts';
 import { refusalOf } from '../../../clients/hub/failure.ts';
-import type { Commit, RepositoryDocument } from '../../../contracts/hub/documents.ts';
-import { abbreviates, isCommitId, type RepositoryName, type RepositoryPlace } from '../../../contracts/hub/layout.ts';
+import { type Commit, maxDocumentBytes, type RepositoryDocument } from '../../../contracts/hub/documents.ts';
+import {
+  abbreviates,
+  commitKey,
+  isCommitId,
+  type RepositoryName,
+  type RepositoryPlace,
+} from '../../../contracts/hub/layout.ts';
 import { namespaceOf } from '../../../contracts/hub/namespaces.ts';
-import type { HubBucket } from '../hub-bucket.ts';
+import type { WriteCondition } from '../../../store/object/store.ts';
+import { removeCommit } from '../changes/removal.ts';
+import { hubError } from '../errors.ts';
+import { bodyOf, type HubBucket } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
 import type { MirrorContext } from './context.ts';
 import { isMirror, type MirroredCommit, type RevisionName } from './contract.ts';
 import { makePrivate } from './make-private.ts';
+import { missingFiles } from './stored-files.ts';
 
 /** Clients choose which branches and tags are stored. Beyond this number, the one that was changed longest ago goes. */
 const maxRefs = 1000;
@@ -42,13 +54,17 @@ export async function storeRevision(
     const known = await bucket.readCommit(place, info.commit);
     const commit = known ?? (await listCommit(context, bucket, place, info));
     await refuseLocal();
-    if (known === undefined) await bucket.writeCommit(place, commit);
+    if (known === undefined) await addCommit(bucket, place, commit);
     // The upstream can change the details. The old ones stay if this write fails, for example if the bucket is full.
-    else if (known.details !== info.details)
-      await bucket.writeCommit(place, { ...known, details: info.details }).catch(throwIfBug);
+    else if (known.details !== info.details) await changeDetails(bucket, place, info).catch(throwIfBug);
     const own = (document = empty) => (document.aliasOf === undefined ? document : empty);
     const kernel = place.type === 'kernels' ? await describeKernel(context, bucket, place) : {};
-    await changeMirror(bucket, place, (document) => withFields(withRef(own(document), revision, info.commit), kernel));
+    // An import that has not seen a new commit must notice it, even if no ref names it.
+    const count = ({ changes = 0 } = empty) => known === undefined && { changes: changes + 1 };
+    await changeMirror(bucket, place, (document) =>
+      withFields(withRef(own(document), revision, info.commit), { ...kernel, ...count(document) }),
+    );
+    if (known === undefined) await removeIfTooLate(bucket, place, commit);
     if (known === undefined) added = { place, commit: info.commit };
   }
   if (target.id === name.id) return added;
@@ -58,6 +74,36 @@ export async function storeRevision(
     document && isSettled(document) ? document : { ...empty, aliasOf: target.id },
   );
   return added;
+}
+
+/** An import may have written the same commit meanwhile, with its parent and its message. */
+async function addCommit(bucket: HubBucket, place: RepositoryPlace, commit: Commit): Promise<void> {
+  await writeCommitIf(bucket, place, commit, { ifNoneMatch: '*' });
+}
+
+async function changeDetails(bucket: HubBucket, place: RepositoryPlace, info: RevisionInfo): Promise<void> {
+  const { etag } = await bucket.store.head(bucket.name, commitKey(place, info.commit), bucket.options);
+  const commit = await bucket.readCommit(place, info.commit);
+  if (commit !== undefined)
+    await writeCommitIf(bucket, place, { ...commit, details: info.details }, { ifMatch: [etag] });
+}
+
+/** Writes nothing if the condition fails. */
+async function writeCommitIf(bucket: HubBucket, place: RepositoryPlace, commit: Commit, condition: WriteCondition) {
+  const bytes = await encodeInSteps(objectPieces(commit, 'files', commit.files));
+  if (bytes.byteLength > maxDocumentBytes)
+    throw hubError('TooLarge', `The list of the files of ${place.id} would exceed ${maxDocumentBytes} bytes`);
+  const object = { body: bodyOf(bytes), headers: { contentType: 'application/json', metadata: {} } };
+  await bucket.store
+    .put(bucket.name, commitKey(place, commit.id), object, { ...bucket.options, condition })
+    .catch((error: unknown) => (isCopysetError(error, 'precondition_failed') ? undefined : Promise.reject(error)));
+}
+
+/** Nobody would fetch the files of a commit that has arrived after an import has made its repository local. */
+async function removeIfTooLate(bucket: HubBucket, place: RepositoryPlace, commit: Commit): Promise<void> {
+  const document = (await bucket.readRepository(place))?.document;
+  if (document === undefined || document.upstream !== undefined) return;
+  if ((await missingFiles(bucket, place, commit)).length > 0) await removeCommit(bucket, place, commit.id);
 }
 
 function emptyDocument({ clock, upstream }: MirrorContext, { isGated, isPrivate }: RevisionInfo): RepositoryDocument {
@@ -83,7 +129,7 @@ async function listCommit(
 /** Asks for what the library `kernels` needs besides files. A field is left out if the upstream fails to answer. */
 async function describeKernel({ upstream: { client } }: MirrorContext, { options }: HubBucket, name: RepositoryName) {
   const unlessRefused = (error: unknown) => (refusalOf(error) === undefined ? throwIfBug(error) : false);
-  const branches = await client.listBranches(name, { signal: options.signal }).catch(throwIfBug);
+  const branches = (await client.listRefs(name, { signal: options.signal }).catch(throwIfBug))?.branches;
   const [namespace = ''] = name.id.split('/');
   const isTrusted = await client.isTrustedPublisher(namespace, { signal: options.signal }).catch(unlessRefused);
   return {

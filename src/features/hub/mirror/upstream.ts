@@ -5,6 +5,7 @@ import type { Counter } from '../../../base/observe/metrics/metrics.ts';
 import type { Random } from '../../../base/random.ts';
 import { refusalOf } from '../../../clients/hub/failure.ts';
 import { HubClient, type HubClientOptions } from '../../../clients/hub/hub-client.ts';
+import type { Purpose } from './contract.ts';
 import { isLocalNamespaceError } from './local-namespaces.ts';
 
 export type MirrorCounters = Readonly<Record<'requests' | 'fetchedBytes' | 'mismatches', Counter>>;
@@ -20,8 +21,14 @@ export type UpstreamOptions = {
   readonly counters: MirrorCounters;
 };
 
+const impatience = {
+  retries: { maxAttempts: 2, firstPauseMs: 200, maxPauseMs: 2000 },
+  isImpatient: true,
+  silenceMs: 15_000,
+};
+
 export class Upstream {
-  /** It gives up early, because a client of the mirror waits for it in silence. */
+  /** For reads, it gives up early, because a client of the mirror waits for it in silence. */
   readonly client: HubClient;
   readonly counters: MirrorCounters;
   readonly hasToken: boolean;
@@ -32,6 +39,7 @@ export class Upstream {
   constructor(
     { url: endpoint, token, tokenNamespaces, clock, random, counters }: UpstreamOptions,
     checkNamespace: HubClientOptions['checkNamespace'],
+    purpose: Purpose,
   ) {
     this.#clock = clock;
     this.client = new HubClient({
@@ -42,9 +50,7 @@ export class Upstream {
       random,
       checkNamespace,
       onAttempt: (error: unknown) => this.#count(error),
-      retries: { maxAttempts: 2, firstPauseMs: 200, maxPauseMs: 2000 },
-      isImpatient: true,
-      silenceMs: 15_000,
+      ...(purpose === 'read' && impatience),
     });
     this.counters = counters;
     this.hasToken = token !== undefined;

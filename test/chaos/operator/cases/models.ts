@@ -87,12 +87,26 @@ function readAtHub(desk: Desk, bucket: string, path: string, token = rootToken(b
   return desk.ask('GET', `_hf/${bucket}/team/${path}`, { token });
 }
 
-async function checkRepository(desk: Desk, { bucket, files }: Fixture, name = 'model'): Promise<void> {
+export async function checkRepository(desk: Desk, { bucket, files }: Fixture, name = 'model'): Promise<void> {
   for (const [path, content] of Object.entries(files))
     check(
       (await readAtHub(desk, bucket, `${name}/resolve/main/${path}`)).body.equals(content),
       `team/${name} has the file ${path}`,
     );
+}
+
+/** Starts a guest with the repository `team/model`, and another one whose bucket `hub` mirrors it. */
+async function startMirror(desk: Desk) {
+  const upstream = await startGuest(desk);
+  const { bucket, files, commits } = await newHub(upstream);
+  const tokenFile = desk.newPath();
+  await writeFile(tokenFile, rootToken(bucket));
+  const url = `http://${upstream.node.host.address}:9000/_hf/${bucket}`;
+  const mirror = await startGuest(desk, {
+    options: { 'hub-upstream': url, 'hub-token-file': tokenFile, 'hub-token-namespaces': 'team' },
+  });
+  await mirror.run('mb s3://hub');
+  return { upstream, mirror, files, commits };
 }
 
 export const models: Topic = {
@@ -197,17 +211,23 @@ export const models: Topic = {
         checkEqual((await desk.ask('GET', `${prefix}second`)).body, files.second, 'the file at that path');
       },
     },
+    'hub import': {
+      'with its history': onlyInDrills(async (desk) => {
+        const { upstream, mirror, files, commits } = await startMirror(desk);
+        await mirror.change('hub import team/model');
+        await upstream.stop();
+        await checkRepository(mirror, { bucket: 'hub', files });
+        const pinned = await readAtHub(mirror, 'hub', `model/resolve/${commits[0]}/first`);
+        checkEqual(pinned.body, files.first, 'the file of an old commit');
+        const later = newFiles(['later'], 2_000);
+        await putFiles(mirror, 'hub', later);
+        await mirror.run('cp s3://hub/later hf://team/model');
+        await checkRepository(mirror, { bucket: 'hub', files: { ...files, ...later } });
+      }),
+    },
     'hub pull': {
       'into a mirror': onlyInDrills(async (desk) => {
-        const upstream = await startGuest(desk);
-        const { bucket, files } = await newHub(upstream);
-        const tokenFile = desk.newPath();
-        await writeFile(tokenFile, rootToken(bucket));
-        const url = `http://${upstream.node.host.address}:9000/_hf/${bucket}`;
-        const mirror = await startGuest(desk, {
-          options: { 'hub-upstream': url, 'hub-token-file': tokenFile, 'hub-token-namespaces': 'team' },
-        });
-        await mirror.run('mb s3://hub');
+        const { upstream, mirror, files } = await startMirror(desk);
         await mirror.change('hub pull team/model');
         await upstream.stop();
         await checkRepository(mirror, { bucket: 'hub', files });

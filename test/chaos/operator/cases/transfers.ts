@@ -20,6 +20,7 @@ import {
   without,
 } from '../fixtures.ts';
 import { startGuest } from '../guests.ts';
+import { checkRepository } from './models.ts';
 
 /** Returns the flags with which `import` or `export` reaches another store. */
 async function flagsFor(other: Desk, side: 'from' | 'to'): Promise<string> {
@@ -53,6 +54,13 @@ export const transfers: Topic = {
         const folder = await newFolder(desk, newFiles(['1']));
         await desk.change(`cp -r s3://${bucket}/a ${folder}`);
         await checkFolder(folder, below(files, 'a/', ''));
+      }),
+      'into a hub': dangerous(async (desk) => {
+        const source = await newFixture(desk, newFiles(['step/first', 'step/second'], 2_000));
+        const { bucket } = await newFixture(desk, {});
+        await desk.change(`cp -r s3://${source.bucket}/step hf://team/model --bucket ${bucket}`);
+        await checkRepository(desk, { bucket, files: below(source.files, 'step/', '') });
+        await checkFixture(desk, source);
       }),
       'in parts': async (desk) => {
         const { bucket } = await newFixture(desk, {});
