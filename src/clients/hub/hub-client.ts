@@ -145,7 +145,7 @@ export class HubClient {
     return (await this.#getJson(url, { what, missing: 'RepoNotFound', ...options }, parseRefs)).value;
   }
 
-  /** Yields the history of a revision, beginning with its own commit. Rejects with `request.too_large` if it never ends. */
+  /** Yields the history of a revision, newest first. Rejects with `request.too_large` if it never ends. */
   async *listCommits(name: RepositoryName, revision: string, options: CallOptions = {}): AsyncGenerator<CommitInfo> {
     const request = { what: `the history of ${this.#what(name, revision)}`, missing: 'RevisionNotFound' } as const;
     let url = new URL(`${this.endpoint}/api/${name.type}/${name.id}/commits/${encodeURIComponent(revision)}`);

@@ -13,7 +13,7 @@ import { HubClient } from '../../../clients/hub/hub-client.ts';
 import { limitOf, retryPatiently } from '../../../clients/hub/limits.ts';
 import type { CommandContext } from '../../../clients/terminal/command.ts';
 import type { WorkEvent } from '../../../contracts/hub/intake.ts';
-import type { endpointOptionNames } from '../../common/connect-s3.ts';
+import type { EndpointCall, endpointOptionNames } from '../../common/connect-s3.ts';
 import { parseBucket } from '../../common/s3-location.ts';
 import type { Call } from '../options/table.ts';
 import { hubAccessOf } from './hub-access.ts';
@@ -44,8 +44,12 @@ const retrying: Retrying = {
   isOver: () => false,
 };
 
-export async function connectHub(call: Call<HubOptionName>, context: CommandContext) {
-  const bucket = parseBucket(call.options.repositoryBucket);
+export function connectHub(call: Call<HubOptionName>, context: CommandContext): Promise<HubConnection> {
+  return connectHubOf(call.options.repositoryBucket, call, context);
+}
+
+export async function connectHubOf(name: string, call: EndpointCall, context: CommandContext) {
+  const bucket = parseBucket(name);
   const { endpoint, token, tls, environment } = await hubAccessOf(call, context, bucket);
   const dispatcher = openDispatcher({ silenceMs: connectTimeoutMs, tls, environment });
   const onAttempt = noteWaits(context);
@@ -91,18 +95,19 @@ export async function connectHub(call: Call<HubOptionName>, context: CommandCont
         if (!('progress' in event)) return event;
         onProgress(event.progress);
       }
-      throw new Error('the reply has ended early');
+      throw new CopysetError('not_serving', 'the reply has ended early');
     };
-    const end = await readEnd().catch((cause: Error) =>
-      failed(new Error(`${cause.message}; run the command again`, { cause })),
-    );
+    const end = await readEnd().catch((cause: Error): never => {
+      const problem = `the request to ${origin} was interrupted: ${cause.message}`;
+      throw new CopysetError('not_serving', problem, { cause, details: { hint: 'run the command again' } });
+    });
     if ('error' in end) throw errorOf(end.status, end.error);
     return end.result;
   };
   return { bucket, client, send, get, follow, [Symbol.asyncDispose]: () => client.close() };
 }
 
-export type HubConnection = Awaited<ReturnType<typeof connectHub>>;
+export type HubConnection = Awaited<ReturnType<typeof connectHubOf>>;
 
 function errorOf(status: number, message: string, details: CopysetError['details'] = {}): CopysetError {
   return new CopysetError(codes[status] ?? 'not_serving', message, { details });

@@ -20,7 +20,7 @@ import { TransferProgress } from '../../common/transfer-progress.ts';
 import type { Call } from '../options/table.ts';
 import { copyWithinEndpoint } from '../transfer/copy-remote.ts';
 import { contextOf, filterOf, type transferOptionNames } from '../transfer/run-transfers.ts';
-import { connectHub, type HubConnection } from './connect-hub.ts';
+import { connectHubOf, type HubConnection } from './connect-hub.ts';
 import { onlyIncluded } from './hub-filter.ts';
 import { type HubLocation, parseHubLocation, type publishOptionNames } from './hub-location.ts';
 import {
@@ -53,8 +53,7 @@ export async function copyToHub(call: PublishCall, context: CommandContext): Pro
   const to = parseHubLocation(call.args[1] ?? '');
   const choice = choiceOf(call, to);
   using client = await connectS3(call, context, { maxConnections: options.parallel + 2, usesBatches: true });
-  const repositoryBucket = options.publishedBucket ?? defaultBucket(client, context);
-  await using hub = await connectHub({ ...call, options: { ...options, repositoryBucket } }, context);
+  await using hub = await connectHubOf(options.publishedBucket ?? defaultBucket(client, context), call, context);
   const sources = await findSources(client, choice);
   if (sources.length > maxFiles)
     throw new CopysetError(

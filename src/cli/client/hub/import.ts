@@ -54,7 +54,8 @@ function printResult(repository: string, result: ImportResult): string {
   const refs = `${printCount(branches)} ${branches === 1 ? 'branch' : 'branches'} and ${counted(tags, 'tag')}`;
   const parts = `${counted(commits, 'commit')} with ${counted(files, 'file')} in all, ${refs}`;
   const visibility = isPrivate ? 'private' : 'public';
+  const size = printBytes(fetchedBytes);
   return state === 'planned'
-    ? `Dry run, nothing was changed: ${repository} is ${visibility}, and has ${parts}; ${printBytes(fetchedBytes)} to fetch`
-    : `${repository} is local and ${visibility}, with ${parts}; ${printBytes(fetchedBytes)} fetched`;
+    ? `Dry run, nothing was changed: ${repository} is ${visibility}, and has ${parts}; ${size} to fetch`
+    : `${repository} is local and ${visibility}, with ${parts}; ${size} fetched`;
 }

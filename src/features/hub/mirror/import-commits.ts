@@ -96,12 +96,12 @@ export class ImportedCommits {
   }
 
   async #copy(commit: string, file: HubFile): Promise<void> {
-    const { bucket, may, require } = this.#call;
+    const call = this.#call;
     const [source, key] = [this.#sources.get(hashOf(file)), revisionPrefix(this.#place, commit) + file.path];
-    await require('s3:PutObject', key);
+    await call.require('s3:PutObject', key);
     const unlessChanged = (error: unknown) => (isCopysetError(error, 'conflict') ? false : Promise.reject(error));
-    const isReadable = source !== undefined && (await may('s3:GetObject', source));
-    if (isReadable && (await copyFile(bucket, file, { source, key }).catch(unlessChanged)))
+    const isReadable = source !== undefined && (await call.may('s3:GetObject', source));
+    if (isReadable && (await copyFile(call.bucket, file, { source, key }).catch(unlessChanged)))
       this.#sources.set(hashOf(file), key);
     else await this.#fetch(commit, file);
   }

@@ -4,11 +4,10 @@
  * or the upstream has changed meanwhile, another round comes first.
  */
 
-import { isDeepStrictEqual } from 'node:util';
 import type { Reply } from '../../../api/s3/operation.ts';
 import { sh } from '../../../base/shell.ts';
 import { KiB } from '../../../base/units.ts';
-import type { RevisionInfo } from '../../../clients/hub/answers.ts';
+import type { Refs, RevisionInfo } from '../../../clients/hub/answers.ts';
 import { printName } from '../../../contracts/hub/browse.ts';
 import type { RepositoryDocument } from '../../../contracts/hub/documents.ts';
 import {
@@ -153,7 +152,7 @@ async function runRound(
   const counts = { branches: history.branches.length, tags: history.tags.length, commits: ids.size, files };
   const result = { ...counts, fetchedBytes: commits.fetchedBytes, ...(await traitsOf(call, place)) };
   if (mirror === undefined) return { state: 'planned', ...result };
-  if (!isDeepStrictEqual(await askMirror(call, 'listRefs', { name: place }, 'import'), history.listed))
+  if (printRefs(await askMirror(call, 'listRefs', { name: place }, 'import')) !== printRefs(history.listed))
     return undefined;
   // The cleanup looks for the parts of abandoned fetches only in mirrors.
   for await (const upload of uploadsBelow(call.bucket, repositoryPrefix(place)))
@@ -161,6 +160,11 @@ async function runRound(
   await requireImport(call, place);
   const isLocal = await call.bucket.writeRepository(mirror, localDocument(mirror.document, history));
   return isLocal ? { state: 'imported', ...result } : undefined;
+}
+
+/** The upstream promises no order. */
+function printRefs({ branches, tags }: Refs): string {
+  return JSON.stringify([branches, tags].map((refs) => refs.map(({ name, commit }) => `${commit} ${name}`).sort()));
 }
 
 function refuseUnsettled({ bucket }: HubCall, mirror: Repository): void {
