@@ -9,7 +9,7 @@ import { type RepositoryType, repositoryKey } from '../../../src/contracts/hub/l
 import { findRoute } from '../../../src/features/hub/routes.ts';
 import { type Line, lines, pointerOf } from '../../features/hub/uploader.ts';
 import { fileOf, shardOf, xorbOf } from '../../features/hub/xet/messages.ts';
-import { askMany, deepFolder, pageEntries, putHuge, times } from '../../support/costly/inputs.ts';
+import { askMany, deepFolder, pageEntries, times } from '../../support/costly/inputs.ts';
 import { maxDataBytes } from '../../support/costly/tenant.ts';
 import { type Case, type Exchange, prepareExchange } from './case.ts';
 import {
@@ -139,14 +139,7 @@ async function manyCopies(world: World): Promise<Details> {
   const prefix = `${await hubBucket(world)}/${stagingPrefix({ type: 'models', id, isPrivate: false }, folder)}`;
   const pathOf = (at: number) => prefix + `${deepFolder}${at}`.padEnd(900, 'f');
   await askMany(world.tenant, changedFiles, (at) => ({ method: 'PUT', path: pathOf(at), body: `${at}` }));
-  await putHuge(
-    world.tenant,
-    { bucket: (await hubBucket(world)).slice(1), key: 'large' },
-    GiB / 2,
-    randomBytes(5 * MiB),
-  );
-  const headers = { 'x-amz-copy-source': `${await hubBucket(world)}/large` };
-  await world.tenant.ask({ method: 'PUT', path: `${prefix}large`, headers });
+  await world.tenant.ask({ method: 'PUT', path: `${prefix}large`, body: randomBytes(maxDataBytes) });
   const request = { folder, files: changedFiles + 1, summary: 's'.repeat(10_000) };
   return { params: { id }, ...largestJson(request, 64 * KiB), contains: ['"commit"', 1] };
 }

@@ -1,6 +1,4 @@
 /** Connects to the Hub API of a bucket, with the endpoint, the key and the certificates of the S3 commands. */
-import { createInterface } from 'node:readline';
-import type { Readable } from 'node:stream';
 import type { Retrying } from '../../../base/async/retry.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
@@ -67,7 +65,7 @@ export async function connectHubOf(name: string, call: EndpointCall, context: Co
     if (isCopysetError(cause, 'request.invalid')) throw cause;
     throw new CopysetError('not_serving', `the request to ${origin} has failed: ${cause.message}`, { cause });
   };
-  const open = async (method: string, path: string, { json, ...more }: Extras): Promise<Readable> => {
+  const open = async (method: string, path: string, { json, ...more }: Extras): Promise<AsyncIterable<Uint8Array>> => {
     const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json', ...more.headers };
     const request = { origin, path: pathname + path, method, headers, body: json ? JSON.stringify(json) : null };
     const response = await dispatcher
@@ -90,10 +88,15 @@ export async function connectHubOf(name: string, call: EndpointCall, context: Co
   const follow = async <Progress, Result>(path: string, json: object, onProgress: (progress: Progress) => void) => {
     const input = await open('POST', path, { json });
     const readEnd = async () => {
-      for await (const line of createInterface({ input })) {
-        const event = JSON.parse(line) as WorkEvent<Progress, Result>;
-        if (!('progress' in event)) return event;
-        onProgress(event.progress);
+      let rest = '';
+      const decoder = new TextDecoder();
+      for await (const bytes of input) {
+        const lines = (rest + decoder.decode(bytes, { stream: true })).split('\n');
+        rest = lines.pop() ?? '';
+        for (const event of lines.map((line) => JSON.parse(line) as WorkEvent<Progress, Result>)) {
+          if (!('progress' in event)) return event;
+          onProgress(event.progress);
+        }
       }
       throw new CopysetError('not_serving', 'the reply has ended early');
     };
