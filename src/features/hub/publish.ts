@@ -43,6 +43,9 @@ import { findWritable } from './writable.ts';
 const maxSmallBytes = MiB;
 const sampleBytes = 512;
 const filesAtOnce = 8;
+/** The store verifies two hashes of a team at a time, and the wait of a third would count against its deadline. */
+const slowFilesAtOnce = 2;
+const slowBytes = 64 * MiB;
 const cleanupMs = 60_000;
 
 type Publishing = PublishRequest & {
@@ -77,7 +80,8 @@ async function commitFolder(task: Publishing, branch: string): Promise<PublishRe
     for await (const group of inGroups(objectsBelow(call.bucket, prefix))) {
       count += group.length;
       using _ = await call.memory.acquireMore(group.length * maxSmallBytes, call);
-      yield* await mapBounded(group, filesAtOnce, ({ key }) => changeOf(task, key));
+      const atOnce = group.some(({ bytes }) => bytes > slowBytes) ? slowFilesAtOnce : filesAtOnce;
+      yield* await mapBounded(group, atOnce, ({ key }) => changeOf(task, key));
     }
     if (count !== files)
       throw hubError('BadRequest', `${prefix} has ${count} files instead of ${files}. Copy them again`);
