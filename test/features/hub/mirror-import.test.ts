@@ -74,7 +74,7 @@ test('after a failure the repository is still a mirror, and a repetition finishe
   await using world = await start();
   const { uploader, relay, run, local } = world;
   relay.forbidden = /\/resolve\/.*\/b$/;
-  expect((await run('hub import team/model')).err).toContain('status 403');
+  expect((await run('hub import team/model')).err).toMatch(/status 403.*run the command again/s);
   expect((await local.commit([lines.file('c', '')])).status).toBe(403);
   relay.forbidden = undefined;
   await expect.poll(async () => (await run('hub import team/model')).code, patiently).toBe(0);

@@ -75,7 +75,8 @@ export async function connectHubOf(name: string, call: EndpointCall, context: Co
     await response.body.dump();
     const message =
       headerOf(response.headers, 'x-error-message') || `${origin} answers with status ${response.statusCode}`;
-    const error = errorOf(response.statusCode, message, limitOf(response.statusCode, response.headers));
+    const details = limitOf(response.statusCode, response.headers);
+    const error = new CopysetError(codes[response.statusCode] ?? 'not_serving', message, { details });
     onAttempt(error);
     throw error;
   };
@@ -104,14 +105,15 @@ export async function connectHubOf(name: string, call: EndpointCall, context: Co
       const problem = `the request to ${origin} was interrupted: ${cause.message}`;
       throw new CopysetError('not_serving', problem, { cause, details: { hint: 'run the command again' } });
     });
-    if ('error' in end) throw errorOf(end.status, end.error);
-    return end.result;
+    if ('result' in end) return end.result;
+    // The store has answered, so the advice for one that is down would mislead.
+    const code = codes[end.status] ?? ([429, 502].includes(end.status) ? 'hub.unreachable' : 'not_serving');
+    const isRefusal = end.status in codes;
+    throw new CopysetError(code, end.error, {
+      details: isRefusal ? {} : { hint: 'fix that, and run the command again' },
+    });
   };
   return { bucket, client, send, get, follow, [Symbol.asyncDispose]: () => client.close() };
 }
 
 export type HubConnection = Awaited<ReturnType<typeof connectHubOf>>;
-
-function errorOf(status: number, message: string, details: CopysetError['details'] = {}): CopysetError {
-  return new CopysetError(codes[status] ?? 'not_serving', message, { details });
-}

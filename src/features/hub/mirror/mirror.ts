@@ -95,7 +95,8 @@ export class Mirror {
     } catch (error) {
       if (!isCopysetError(error, 'hub.unreachable', 'request.digest_mismatch')) throw error;
       const name = error.details.status === 429 ? 'UpstreamThrottled' : 'UpstreamFailed';
-      throw hubError(name, `The mirror lacks this, and cannot fetch it. ${error.message}`, error.details);
+      const problem = purpose === 'read' ? 'The mirror lacks this, and cannot fetch it' : 'The import is unfinished';
+      throw hubError(name, `${problem}. ${error.message}`, error.details);
     }
   }
 
