@@ -6,7 +6,7 @@ import { createLog } from '../../src/base/observe/log.ts';
 import { systemRandom as random } from '../../src/base/random.ts';
 import type { GroupService, GroupStatus } from '../../src/contracts/admin/group-service.ts';
 import { nameAlgorithm } from '../../src/contracts/storage/block-name.ts';
-import { lowestFormatLevel } from '../../src/contracts/storage/format-level.ts';
+import { supportedFormatLevel } from '../../src/contracts/storage/format-level.ts';
 import { newId, type StoreId } from '../../src/contracts/storage/ids.ts';
 import { Group } from '../../src/features/sites/group/group.ts';
 import { type AccessKey, type Account, SecretBox } from '../../src/store/access/credentials.ts';
@@ -62,7 +62,7 @@ export class MemorySite implements AsyncDisposable {
       createdAtMs: 0,
       hashAlgorithm: nameAlgorithm,
       copies: 1,
-      formatLevel: lowestFormatLevel,
+      formatLevel: supportedFormatLevel,
     };
     await site.kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(store) }] });
     await site.start();

@@ -16,7 +16,7 @@ async function setNodeLevel({ kv }: MemorySite, formatLevel: number): Promise<vo
   await kv.commit({ put });
 }
 
-/** There is only one level so far, so the tests begin below it. */
+/** New stores have the highest level, so the tests begin below it. */
 const lower = supportedFormatLevel - 1;
 
 async function lowerLevel({ kv }: MemorySite): Promise<void> {
