@@ -28,6 +28,7 @@ export function SettingsPage() {
   const { bucket = '' } = useParams();
   const [buckets, status, versioning] = [useBuckets(bucket, 1), useBucket(bucket), useDocument(bucket, 'versioning')];
   const isAbsent = isMissing(versioning.error) || (buckets.isSuccess && !buckets.isFetching && status === undefined);
+  const isFrozen = status?.fork !== undefined && isRemovedWhole(status.fork);
   return (
     <Page key={bucket} title="Bucket settings" above={<Breadcrumbs bucket={bucket} folder="" />}>
       {isAbsent ? (
@@ -42,23 +43,22 @@ export function SettingsPage() {
             {status && <Replication status={status} />}
             {status && <Quota status={status} />}
           </div>
-          <div className="card settings">
-            <Versioning bucket={bucket} />
-            <Lifecycle bucket={bucket} />
-            <CheckpointRules bucket={bucket} />
-            <ObjectLock bucket={bucket} />
-            <Encryption bucket={bucket} />
-          </div>
+          {/* These settings concern only writes and deletes. */}
+          {!isFrozen && (
+            <div className="card settings">
+              <Versioning bucket={bucket} />
+              <Lifecycle bucket={bucket} />
+              <CheckpointRules bucket={bucket} />
+              <ObjectLock bucket={bucket} />
+              <Encryption bucket={bucket} />
+            </div>
+          )}
           <div className="card settings">
             <Policy bucket={bucket} />
             <Cors bucket={bucket} />
           </div>
           <div className="card settings">
-            {status?.fork && isRemovedWhole(status.fork) ? (
-              <DeleteFork bucket={bucket} />
-            ) : (
-              <DeleteBucket bucket={bucket} />
-            )}
+            {isFrozen ? <DeleteFork bucket={bucket} /> : <DeleteBucket bucket={bucket} />}
           </div>
           {isDenied(versioning.error) && (
             <div className="no-settings">

@@ -33,7 +33,7 @@ export async function buildNext(folder: string): Promise<string> {
   const next = await makeProgramDirectory(folder, 'next');
   for (const name of ['bin', 'src', 'planner', 'package.json'])
     await cp(join(root, name), join(next, name), { recursive: true });
-  for (const name of ['console', 'planner']) await symlink(join(root, name), join(next, name));
+  await symlink(join(root, 'console'), join(next, 'console'));
   const setConstant = (file: string, name: string, value: string | number) =>
     edit(join(next, file), (text) => text.replace(new RegExp(`(?<=const ${name} = ).*;`), `${JSON.stringify(value)};`));
   setConstant('src/contracts/storage/format-level.ts', 'supportedFormatLevel', nextFormatLevel);
