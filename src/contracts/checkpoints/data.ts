@@ -36,10 +36,10 @@ export type RevisionQuery = {
 /** `wantsSites` asks where the data is durable, which in a mirror costs a scan of the revision. */
 export type DataQuery = (ForkQuery | RevisionQuery) & { readonly wantsSites?: boolean | undefined };
 
-/** All lists are empty if the bucket is not replicated. */
+/** All lists are empty if the bucket is not replicated, and will not be. */
 export type DataSites = {
   readonly all: readonly string[];
-  /** The sites of which this one can learn that they have the data. */
+  /** The sites of which this one can learn, now or later, that they have the data. */
   readonly visible: readonly string[];
   /** The sites that are known to have it. */
   readonly durableIn: readonly string[];

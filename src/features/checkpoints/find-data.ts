@@ -130,7 +130,9 @@ function stateOf(bucket: BucketRecord): 'present' | 'incomplete' {
 }
 
 async function findSites(kv: Kv, bucket: BucketRecord, revision: Revision, call: CallOptions): Promise<DataSites> {
-  if (!isReplicated(bucket)) return { all: [], visible: [], durableIn: [] };
+  // A fork that was made while a site did not answer gets that site later.
+  const awaited = bucket.inheritedRoles === undefined ? [] : sitesOf(bucket.inheritedRoles);
+  if (!isReplicated(bucket)) return { all: [], visible: awaited, durableIn: [] };
   const { sitesAt, absentSite } = await readDurability(kv, bucket, call);
   const all = sitesOf(bucket.sites);
   const durableIn = sitesAt(revision);

@@ -1,9 +1,10 @@
 /** A checkpoint and the data that it names reach a second site together. */
 import { hash, randomBytes } from 'node:crypto';
+import { mkdir } from 'node:fs/promises';
 import { expect, test } from 'vitest';
 import type { CheckpointInfo } from '../../../src/contracts/checkpoints/contract.ts';
 import { hubEndpoint } from '../../../src/contracts/hub/layout.ts';
-import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
+import { startJoinedSites, TestSite } from '../../support/joined-sites.ts';
 import { runCommand } from '../../support/run-command.ts';
 import { lines, Uploader } from '../hub/uploader.ts';
 
@@ -15,7 +16,7 @@ const attempt = ({ directory }: TestSite, line: string) =>
 
 async function copyset(site: TestSite, line: string) {
   const { code, err, last } = await attempt(site, line);
-  expect(code, `${line}: ${err}`).toBe(0);
+  expect(code, `${line}: ${err}${JSON.stringify(last)}`).toBe(0);
   return last;
 }
 
@@ -96,6 +97,33 @@ test('wait refuses data that no other site gets, and waits for data that is on i
   expect(await wait()).toMatchObject({ code: 0, last: { durableIn: ['east', 'west'] } });
   expect(await inWest()).toMatchObject([{ state: 'present' }]);
   expect(await copyset(west, recommit)).toMatchObject({ isWritten: false });
+});
+
+test('wait outlasts a site that was down when the fork was made', async () => {
+  await using sites = await start(['data', 'runs']);
+  const { east, west } = sites;
+  await west.stop();
+  await copyset(east, 'bucket fork s3://data/train/ train-v4 --read-only');
+  await train(east, { ...scratch, data: 's3://train-v4' }, 1);
+  expect((await attempt(east, 'wait s3://runs/llama/step-1/ --timeout 5s')).code).toBe(3);
+  await west.start();
+  await copyset(east, 'wait s3://runs/llama/step-1/');
+  await east.stop();
+  expect((await west.client().listObjectsV2({ Bucket: 'train-v4' })).KeyCount).toBe(samples.length);
+});
+
+test('a backup brings back the data and the notes, and a fork with its id', async () => {
+  await using sites = await start([]);
+  await using other = await TestSite.start('north');
+  await train(sites.east, scratch, 1);
+  const { data, notes } = await copyset(sites.east, 'checkpoint latest s3://runs/llama/');
+  const backup = `${other.directory}-backup`;
+  await mkdir(backup);
+  await runCommand(['backup', 'create-key', `${backup}.key`]);
+  const withKey = `--backup-key-file ${backup}.key`;
+  await copyset(sites.east, `backup create ${backup} ${withKey} --new-repository`);
+  for (const bucket of ['runs', 'train-v3']) await copyset(other, `backup restore ${backup} s3://${bucket} ${withKey}`);
+  expect(await copyset(other, 'checkpoint latest s3://runs/llama/')).toMatchObject({ data, notes, warnings: [] });
 });
 
 test('wait does not end while only the checkpoint is in the other site', async () => {
