@@ -21,3 +21,15 @@ export function* filtering<T>(items: Iterable<T>, test: (item: T) => boolean): C
   yield* mapping(items, (item) => test(item) && kept.push(item));
   return kept;
 }
+
+/** Concatenates the pieces. The result has its memory to itself, so a caller may detach that. */
+export function* joining(pieces: readonly Uint8Array[]): Computation<Uint8Array<ArrayBuffer>> {
+  const whole = Buffer.allocUnsafeSlow(pieces.reduce((sum, piece) => sum + piece.byteLength, 0));
+  let at = 0;
+  for (const piece of pieces) {
+    whole.set(piece, at);
+    at += piece.byteLength;
+    yield;
+  }
+  return whole;
+}

@@ -8,7 +8,7 @@ import { perThread } from '../collections/per-thread.ts';
 import { TeamSemaphore } from '../teams/team-semaphore.ts';
 import { type threadTime, threadTimeOf } from '../teams/thread-time.ts';
 import { type CallOptions, throwIfAborted } from './abort.ts';
-import { type Computation, mapping } from './computation.ts';
+import { type Computation, joining, mapping } from './computation.ts';
 
 /**
  * Write `if (steps.isPauseDue()) await steps.pause(call)` directly before each piece of work. With another `await` in
@@ -104,12 +104,5 @@ function* encoding(texts: Iterable<string>): Computation<Uint8Array> {
     yield;
   }
   pieces.push(Buffer.from(pending));
-  const whole = Buffer.allocUnsafe(pieces.reduce((sum, piece) => sum + piece.byteLength, 0));
-  let at = 0;
-  for (const piece of pieces) {
-    whole.set(piece, at);
-    at += piece.byteLength;
-    yield;
-  }
-  return whole;
+  return yield* joining(pieces);
 }

@@ -111,7 +111,7 @@ export type ObjectContext = {
   readonly skipsCaches?: boolean;
   /** The cache of manifest nodes. If this is undefined, every read fetches the manifest again. */
   readonly nodes?: ManifestNodes | undefined;
-  /** If this is undefined, every part reads the record of its upload. */
+  /** It spares most parts a read of their upload's record. */
   readonly recentUploads: RecentUploads;
   /** Without them, only SSE-C encrypts objects. */
   readonly keys?: KeySources | undefined;

@@ -2,9 +2,9 @@
 import { posix } from 'node:path';
 import { promisify } from 'node:util';
 import { constants, gunzip, zstdDecompress } from 'node:zlib';
-import type { Computation } from '../../../base/async/computation.ts';
+import { type Computation, joining } from '../../../base/async/computation.ts';
 import { computeInSteps } from '../../../base/async/steps.ts';
-import { hex, totalBytes } from '../../../base/bytes.ts';
+import { hex } from '../../../base/bytes.ts';
 import { type TarMember, tarMembers } from '../../../base/streams/tar.ts';
 import { MiB } from '../../../base/units.ts';
 import { maxArchiveBytes, maxBatchEntries, paxHeaderPrefix } from '../../../contracts/s3/batch.ts';
@@ -68,17 +68,6 @@ export async function receiveArchive({ body, runner, held, mayLackEnd }: Receivi
   const unpacked = await unpack(sent, compression);
   await runner.payForUnpacked(unpacked.byteLength - sent.byteLength);
   return { sent, members: tarMembers(unpacked) };
-}
-
-function* joining(pieces: readonly Uint8Array[]): Computation<Uint8Array<ArrayBuffer>> {
-  const whole = Buffer.allocUnsafeSlow(totalBytes(pieces));
-  let at = 0;
-  for (const piece of pieces) {
-    whole.set(piece, at);
-    at += piece.byteLength;
-    yield;
-  }
-  return whole;
 }
 
 async function unpack(bytes: Uint8Array, compression: Compression): Promise<Uint8Array> {
