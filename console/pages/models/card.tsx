@@ -5,6 +5,7 @@ import { createElement, type ReactNode } from 'react';
 import { Link } from 'wouter';
 import { printLine } from '../../../src/clients/terminal/print.ts';
 import { parseDetails } from '../../../src/contracts/hub/details.ts';
+import { fileKey } from '../../../src/contracts/hub/documents.ts';
 import { revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { urlOf } from '../../api/s3.ts';
 import { Facts } from '../../ui/data.tsx';
@@ -91,11 +92,12 @@ function factsOf({ pipeline_tag, cardData }: ParsedCard['details']) {
 
 function Body({ root, revision }: { readonly root: CardElement; readonly revision: Revision }) {
   const { bucket, repository, commit } = revision;
-  const paths = new Set(commit.files.map(({ path }) => path));
+  const files = new Map(commit.files.map((file) => [file.path, file]));
   /** The key of the file to which a relative address refers, if the commit has that file. */
   const keyOf = (address = '') => {
     const path = decoded(address.replace(/^\.\//, '').split(/[?#]/, 1)[0] ?? '');
-    return paths.has(path) ? revisionPrefix(repository, commit.id) + path : undefined;
+    const file = files.get(path);
+    return file && fileKey(repository, commit, file);
   };
   let spansLeft = tableLimits.spanningCells;
   const render = (node: CardElement | string, at: number): ReactNode => {

@@ -11,8 +11,8 @@ import {
   repositoryRoots,
   type StoredRepository,
 } from '../../../src/contracts/hub/browse.ts';
-import type { Commit } from '../../../src/contracts/hub/documents.ts';
-import { type RepositoryPlace, repositoryPrefix, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
+import { type Commit, fileKey } from '../../../src/contracts/hub/documents.ts';
+import { type RepositoryPlace, repositoryPrefix } from '../../../src/contracts/hub/layout.ts';
 import { type Cursor, headObject, type Listing, listObjects } from '../../api/objects.ts';
 import { isDenied } from '../../api/request.ts';
 import { isMissing, requirePermission, s3 } from '../../api/s3.ts';
@@ -100,7 +100,7 @@ export async function readBeginning(
   const file = commit.files.find((each) => each.path === path);
   if (file === undefined) return undefined;
   if (file.size === 0) return '';
-  const [key, headers] = [revisionPrefix(repository, commit.id) + path, { range: `bytes=0-${bytes - 1}` }];
+  const [key, headers] = [fileKey(repository, commit, file), { range: `bytes=0-${bytes - 1}` }];
   return await ifReadable(bucket, key, async () => (await s3('GET', { bucket, key, headers, signal })).text());
 }
 

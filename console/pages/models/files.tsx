@@ -4,8 +4,7 @@ import { Download } from 'lucide-react';
 import { useState } from 'react';
 import { Link } from 'wouter';
 import { printBytes, printCount, printLine } from '../../../src/clients/terminal/print.ts';
-import type { Commit, HubFile } from '../../../src/contracts/hub/documents.ts';
-import { revisionPrefix } from '../../../src/contracts/hub/layout.ts';
+import { type Commit, fileKey, type HubFile } from '../../../src/contracts/hub/documents.ts';
 import { urlOf } from '../../api/s3.ts';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Section } from '../../ui/page.tsx';
@@ -61,7 +60,7 @@ export function Files(revision: Revision) {
 }
 
 function columnsOf({ bucket, repository, commit }: Revision, missing: ReadonlySet<string>): readonly Column<Row>[] {
-  const keyOf = ({ path }: Row) => revisionPrefix(repository, commit.id) + path;
+  const keyOf = (row: Row) => fileKey(repository, commit, row);
   const isHere = ({ path, change }: Row) => change !== 'removed' && !missing.has(path);
   const isMirror = repository.document.upstream !== undefined;
   const name = (row: Row) => (

@@ -14,6 +14,7 @@ import {
   refsTo,
   totalBytes,
 } from '../../../src/contracts/hub/browse.ts';
+import { hasPrefix } from '../../../src/contracts/hub/documents.ts';
 import { repositoryPrefix, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { useBucket } from '../../api/buckets.ts';
 import { useSession } from '../../api/session.ts';
@@ -161,7 +162,10 @@ function Usage({ bucket, repository, commit }: Revision) {
     ...(type !== 'kernels' && {
       'Command line': sh`hf download ${id} --revision ${commit.id}` + (type === 'models' ? '' : ' --repo-type dataset'),
     }),
-    'S3 prefix': `s3://${bucket}/${revisionPrefix(repository, commit.id)}`,
+    // The command fills the prefix of a large revision.
+    'S3 prefix': hasPrefix(commit)
+      ? `s3://${bucket}/${revisionPrefix(repository, commit.id)}`
+      : sh`copyset hub path ${`${printName(repository)}@${commit.id}`} --bucket ${bucket}`,
   };
   return (
     <Section title="Use this revision" description="Point your Hugging Face clients to this bucket, and load as usual.">

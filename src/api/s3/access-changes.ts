@@ -73,5 +73,6 @@ export function auditingAccess(store: ObjectStore, begin: BeginAccessChange): Wr
     listBuckets: store.listBuckets,
     listLocks: store.listLocks,
     freeQuota: store.freeQuota,
+    formatLevel: store.formatLevel,
   };
 }

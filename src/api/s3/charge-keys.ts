@@ -56,6 +56,7 @@ export function chargingKeys(store: ObjectStore, limitCalls: LimitCalls, member:
     deleteBucket: store.deleteBucket,
     headBucket: store.headBucket,
     freeQuota: store.freeQuota,
+    formatLevel: store.formatLevel,
     put: store.put,
     get: store.get,
     head: store.head,

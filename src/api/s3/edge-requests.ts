@@ -177,6 +177,7 @@ export function withoutDecryption(store: ObjectStore): Wrapper<ObjectStore> {
     // These calls return no content of objects.
     headBucket: store.headBucket,
     freeQuota: store.freeQuota,
+    formatLevel: store.formatLevel,
     listBuckets: store.listBuckets,
     list: store.list,
     listVersions: store.listVersions,

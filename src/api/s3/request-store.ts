@@ -112,7 +112,8 @@ function limitedStore(store: ObjectStore, limits: AclLimits): Wrapper<ObjectStor
     delete: store.delete,
     abortUpload: store.abortUpload,
     listParts: store.listParts,
-    // The server makes this call for itself.
+    // The server makes these calls for itself.
     freeQuota: store.freeQuota,
+    formatLevel: store.formatLevel,
   };
 }

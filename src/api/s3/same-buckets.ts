@@ -43,5 +43,6 @@ export function inSameBuckets(store: ObjectStore, bucketIds: BucketIds): Wrapper
     // These calls use no existing bucket.
     createBucket: store.createBucket,
     listBuckets: store.listBuckets,
+    formatLevel: store.formatLevel,
   };
 }

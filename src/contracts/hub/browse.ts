@@ -2,14 +2,20 @@
  * Reads repositories as an S3 client, for the commands and the console. Nothing here makes a mirror fetch anything, so
  * the results describe what the bucket holds. An access key sees only the repositories that it may read.
  */
+import { computeAtOnce } from '../../base/async/computation.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import {
   type Commit,
+  type CommitDocument,
   commitOfRevision,
+  fileKey,
   type HubFile,
   hashOf,
+  hasPrefix,
+  type ListEntry,
   parseCommit,
   parseRepository,
+  parsingList,
   type RepositoryDocument,
   resolveRevision,
 } from './documents.ts';
@@ -18,13 +24,16 @@ import {
   commitsPrefix,
   hashMetadata,
   isRepositoryId,
+  listKey,
   noNamespace,
   type RepositoryName,
   type RepositoryPlace,
   repositoryKey,
   repositoryTypes,
   revisionPrefix,
+  sharedPrefix,
 } from './layout.ts';
+import { filesOfLists, missingList } from './lists.ts';
 
 type Listed = { readonly key: string; readonly bytes: number; readonly modifiedAtMs: number };
 export type ListedPage = { readonly folders: readonly string[]; readonly objects: readonly Listed[] };
@@ -99,10 +108,35 @@ export async function findRepository(reader: BucketReader, name: RepositoryName)
   return found?.document.aliasOf === undefined ? found : await readEither(found.document.aliasOf);
 }
 
-export async function readCommit(reader: BucketReader, place: RepositoryPlace, id: string) {
+/** Reads only the commit's own document, which lacks the files of a large commit. */
+export async function readCommitDocument(
+  reader: BucketReader,
+  place: RepositoryPlace,
+  id: string,
+): Promise<CommitDocument | undefined> {
   const key = commitKey(place, id);
   const text = await reader.readText(key);
   return text === undefined ? undefined : parseCommit(text, key);
+}
+
+/** Rejects with `format.damaged` if a document is invalid, or if a list of the commit cannot be read. */
+export async function readCommit(
+  reader: BucketReader,
+  place: RepositoryPlace,
+  id: string,
+): Promise<Commit | undefined> {
+  const document = await readCommitDocument(reader, place, id);
+  if (document === undefined) return undefined;
+  const lists: ListEntry[][] = [];
+  for (const { folder } of document.lists ?? []) {
+    const key = listKey(place, folder);
+    const text = await reader.readText(key);
+    if (text !== undefined) lists.push(computeAtOnce(parsingList(text, key)));
+    // A prune deletes a commit before its lists.
+    else if ((await readCommitDocument(reader, place, id)) === undefined) return undefined;
+    else throw missingList(key);
+  }
+  return { ...document, files: document.files ?? computeAtOnce(filesOfLists(lists)) };
 }
 
 /**
@@ -154,10 +188,12 @@ export async function presenceOf(
   repository: StoredRepository,
   commit: Commit,
 ): Promise<Presence> {
-  const prefix = revisionPrefix(repository, commit.id);
+  const prefix = hasPrefix(commit) ? revisionPrefix(repository, commit.id) : sharedPrefix(repository);
+  const keyOf = (file: HubFile) => fileKey(repository, commit, file);
   const isMirror = repository.document.upstream !== undefined;
   const pages = await Array.fromAsync(reader.list(prefix, true));
-  const objects = newestFirst(pages.flatMap((page) => page.objects));
+  const wanted = new Set(commit.files.map(keyOf));
+  const objects = newestFirst(pages.flatMap((page) => page.objects).filter(({ key }) => wanted.has(key)));
   const sizes = new Map(objects.map(({ key, bytes }) => [key, bytes]));
   // The hub writes a commit after its files. Only a mirror writes them later, and it fetches a replaced one again.
   const later = isMirror ? [] : objects.filter(({ modifiedAtMs }) => modifiedAtMs >= Date.parse(commit.createdAt));
@@ -165,11 +201,8 @@ export async function presenceOf(
   const keys = [commitKey(repository, commit.id), ...checked.map(({ key }) => key)];
   const heads = new Map(await mapBounded(keys, 8, async (key) => [key, await reader.head(key)] as const));
   const isLost = (file: HubFile) => {
-    const head = heads.get(prefix + file.path);
-    return (
-      sizes.get(prefix + file.path) !== file.size ||
-      (head !== undefined && head.metadata[hashMetadata] !== hashOf(file))
-    );
+    const head = heads.get(keyOf(file));
+    return sizes.get(keyOf(file)) !== file.size || (head !== undefined && head.metadata[hashMetadata] !== hashOf(file));
   };
   const missing = pages.length === 0 ? undefined : commit.files.filter(isLost);
   const isDamaged = !isMirror && missing !== undefined && missing.length > 0;

@@ -1,5 +1,5 @@
 /**
- * The two JSON documents that describe a repository. A key with `s3:ReplicateObject` can change them over S3, so they
+ * The JSON documents that describe a repository. A key with `s3:ReplicateObject` can change them over S3, so they
  * are validated whenever they are read. Fields that a newer version has added are preserved.
  */
 import * as v from 'valibot';
@@ -7,15 +7,27 @@ import { type Computation, computeAtOnce } from '../../base/async/computation.ts
 import { CopysetError } from '../../base/errors.ts';
 import { type JsonLimits, parsingJson } from '../../base/text/json.ts';
 import { maxDetailsLength } from './details.ts';
-import { isCommitId, isFilePath, isRepositoryId, isShortCommitId } from './layout.ts';
+import {
+  isCommitId,
+  isFilePath,
+  isFolder,
+  isRepositoryId,
+  isShortCommitId,
+  type RepositoryPlace,
+  revisionPrefix,
+  sharedPrefix,
+} from './layout.ts';
 
-/** Each commit has its own copy of the record of every file, so this limit also bounds the work of one commit. */
+/** A request holds the list of all files of its revision in memory. */
 export const maxFiles = 100_000;
+/** This limits a commit's document, and also all its lists together. */
 export const maxDocumentBytes = 32 * 2 ** 20;
 /** This is enough for all refs, and for 30,000 commits that are being removed. */
 export const maxRepositoryBytes = 4 * 2 ** 20;
 /** No key is as long, but a mirror also lists the files that it cannot store. */
 const maxPathLength = 4096;
+/** Each list of a commit is more than twice as large as the next, so no commit reaches this number. */
+const maxLists = 32;
 /** The limits leave room for the fields of newer versions. */
 const repositoryLimits = { maxDepth: 8, maxValues: 250_000, maxNamePairs: 64 };
 const commitLimits = { maxDepth: 8, maxValues: 8 * maxFiles, maxNamePairs: 64, maxPieceLength: 2 ** 21 };
@@ -23,18 +35,32 @@ const commitLimits = { maxDepth: 8, maxValues: 8 * maxFiles, maxNamePairs: 64, m
 const commitId = v.pipe(v.string(), v.check(isCommitId));
 const text = (maxLength: number) => v.pipe(v.string(), v.maxLength(maxLength));
 const time = v.pipe(v.string(), v.isoTimestamp());
+const count = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+const path = v.pipe(v.string(), v.maxLength(maxPathLength), v.check(isFilePath));
+const folder = v.pipe(v.string(), v.check(isFolder));
 
 const fileSchema = v.looseObject({
-  path: v.pipe(v.string(), v.maxLength(maxPathLength), v.check(isFilePath)),
-  size: v.pipe(v.number(), v.safeInteger(), v.minValue(0)),
+  path,
+  size: count,
   /** The id of the Git blob. For a large file, that blob is the Git LFS pointer. */
   oid: commitId,
   /** Only large files have this hash. */
   sha256: v.optional(v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/))),
+  /** The shared folder that holds the file. Only the files in lists have it. */
+  folder: v.optional(folder),
+});
+
+const deletionSchema = v.object({ path, isDeleted: v.literal(true) });
+
+const listSchema = v.looseObject({
+  format: v.literal(1),
+  /** Sorted by path. */
+  entries: v.array(v.union([v.looseObject({ ...fileSchema.entries, folder }), deletionSchema])),
 });
 
 const commitSchema = v.looseObject({
-  format: v.literal(1),
+  /** Format 1 has `files`. Format 2 has `lists` instead, and shares the objects of its files with other commits. */
+  format: v.picklist([1, 2]),
   id: commitId,
   /** Missing in a first commit and in the commits of a mirror. */
   parent: v.optional(commitId),
@@ -47,7 +73,13 @@ const commitSchema = v.looseObject({
   /** What the upstream of a mirror says about the revision. See details.ts. */
   details: v.optional(text(maxDetailsLength)),
   /** Sorted by path. */
-  files: v.array(fileSchema),
+  files: v.optional(v.array(fileSchema)),
+  /** The oldest list comes first, and each later one overrides it. `bytes` is the size of the list's document. */
+  lists: v.optional(v.array(v.object({ folder, bytes: count }))),
+  /** In format 2: the number and the size of all files. */
+  total: v.optional(v.object({ files: count, bytes: v.number() })),
+  /** In format 2: set when all files have been copied below the commit's own prefix. */
+  isFilled: v.optional(v.boolean()),
 });
 
 const refsSchema = v.array(v.object({ name: v.string(), commit: commitId }));
@@ -85,12 +117,25 @@ const repositorySchema = v.looseObject({
 });
 
 export type HubFile = v.InferOutput<typeof fileSchema>;
-export type Commit = v.InferOutput<typeof commitSchema>;
+export type ListEntry = HubFile | v.InferOutput<typeof deletionSchema>;
+export type CommitDocument = v.InferOutput<typeof commitSchema>;
+/** A commit with all its files, whatever its format. */
+export type Commit = CommitDocument & { files: HubFile[] };
 export type RepositoryDocument = v.InferOutput<typeof repositorySchema>;
 
 /** The hash that clients know as the file's ETag. */
 export function hashOf(file: HubFile): string {
   return file.sha256 ?? file.oid;
+}
+
+/** Whether S3 clients find all files of the commit below its `revisionPrefix`. */
+export function hasPrefix({ format, isFilled }: CommitDocument): boolean {
+  return format === 1 || isFilled === true;
+}
+
+/** Returns the key of the object that holds a file of the commit. */
+export function fileKey(place: RepositoryPlace, commit: CommitDocument, file: HubFile): string {
+  return (hasPrefix(commit) ? revisionPrefix(place, commit.id) : sharedPrefix(place, file.folder)) + file.path;
 }
 
 /** Returns the Git LFS pointer of a large file (github.com/git-lfs/git-lfs/blob/main/docs/spec.md). */
@@ -130,7 +175,7 @@ export function parseRepository(text: string, key: string): RepositoryDocument {
 }
 
 /** Works like `parseRepository`. */
-export function parseCommit(text: string, key: string): Commit {
+export function parseCommit(text: string, key: string): CommitDocument {
   return computeAtOnce(parsingCommit(text, key));
 }
 
@@ -138,10 +183,25 @@ export function parsingRepository(text: string, key: string): Computation<Reposi
   return parsing(repositorySchema, repositoryLimits, text, key);
 }
 
-export function* parsingCommit(text: string, key: string): Computation<Commit> {
+/** The result has either `files` or `lists`. lists.ts turns the lists into files. */
+export function* parsingCommit(text: string, key: string): Computation<CommitDocument> {
   const commit = yield* parsing(commitSchema, commitLimits, text, key);
-  if (commit.files.length > maxFiles) throw damagedDocument(key, `it has more than ${maxFiles} files`);
+  const { format, files, lists } = commit;
+  if ((files !== undefined) !== (format === 1) || (lists !== undefined) !== (format === 2))
+    throw damagedDocument(key, `its fields do not fit format ${format}`);
+  if (lists !== undefined && lists.length > maxLists) throw damagedDocument(key, `it has more than ${maxLists} lists`);
+  limitFiles(files ?? [], key);
   return commit;
+}
+
+export function* parsingList(text: string, key: string): Computation<ListEntry[]> {
+  return limitFiles((yield* parsing(listSchema, commitLimits, text, key)).entries, key);
+}
+
+/** Returns the list, or throws `format.damaged` if the document with this key has too many files. */
+export function limitFiles<Entry>(files: Entry[], key: string): Entry[] {
+  if (files.length > maxFiles) throw damagedDocument(key, `it has more than ${maxFiles} files`);
+  return files;
 }
 
 const itemsPerYield = 64;
@@ -157,14 +217,14 @@ function* parsing<Schema extends v.GenericSchema<unknown, object> & { readonly e
     const fields = (yield* parsingJson(text, limits)) as Record<string, unknown>;
     if (Array.isArray(fields)) throw new SyntaxError('it is an array');
     const lists: Record<string, unknown[]> = {};
-    for (const [name, listSchema] of Object.entries(schema.entries)) {
+    for (const [name, itemsSchema] of Object.entries(schema.entries)) {
       const items = fields[name];
       if (!Array.isArray(items)) continue;
       fields[name] = [];
       lists[name] = [];
       for (let at = 0; at < items.length; at += itemsPerYield) {
         lists[name].push(
-          ...(v.parse(listSchema, items.slice(at, at + itemsPerYield), { abortEarly: true }) as unknown[]),
+          ...(v.parse(itemsSchema, items.slice(at, at + itemsPerYield), { abortEarly: true }) as unknown[]),
         );
         yield;
       }

@@ -5,6 +5,8 @@
  *     models/NAMESPACE/NAME/.hub/commits/COMMIT.json     the files of a commit, with their hashes
  *     models/NAMESPACE/NAME/.hub/incoming/…              files that were uploaded, but not committed yet
  *     models/NAMESPACE/NAME/COMMIT/config.json           the files of a commit, under their own names
+ *     models/NAMESPACE/NAME/.files/FOLDER/config.json    the files that a large commit has stored, and later ones share
+ *     models/NAMESPACE/NAME/.hub/lists/FOLDER.json       a list of such files
  *
  * Data sets begin with `datasets/`, and kernels with `kernels/`. Private and gated repositories have `private/` in
  * front of that, so that one policy protects them for the Hub API and for the S3 API alike.
@@ -60,8 +62,11 @@ export function repositoryPrefix({ type, id, isPrivate }: RepositoryPlace): stri
   return `${isPrivate ? 'private/' : ''}${type}/${id.includes('/') ? id : `${noNamespace}/${id}`}/`;
 }
 
+/** The key of a repository's document, below its prefix. */
+export const repositoryFile = '.hub/repository.json';
+
 export function repositoryKey(place: RepositoryPlace): string {
-  return `${repositoryPrefix(place)}.hub/repository.json`;
+  return repositoryPrefix(place) + repositoryFile;
 }
 
 export function commitsPrefix(place: RepositoryPlace): string {
@@ -81,12 +86,37 @@ export function revisionPrefix(place: RepositoryPlace, commit: string): string {
   return `${repositoryPrefix(place)}${commit}/`;
 }
 
+/**
+ * The name of a commit's shared folder and of its list. It is shorter than the id, so that every path that fits below
+ * `revisionPrefix` also fits below `sharedPrefix`.
+ */
+export function folderOf(commit: string): string {
+  return commit.slice(0, 32);
+}
+
+export function isFolder(name: string): boolean {
+  return /^[0-9a-f]{32}$/.test(name);
+}
+
+/** The prefix of one shared folder, or of all. It is not below `.hub/`, which policies may open to more readers. */
+export function sharedPrefix(place: RepositoryPlace, folder?: string): string {
+  return `${repositoryPrefix(place)}.files/${folder === undefined ? '' : `${folder}/`}`;
+}
+
+export function listsPrefix(place: RepositoryPlace): string {
+  return `${repositoryPrefix(place)}.hub/lists/`;
+}
+
+export function listKey(place: RepositoryPlace, folder: string): string {
+  return `${listsPrefix(place)}${folder}.json`;
+}
+
 // Harmless pattern: It is anchored, and its computed parts are fixed words.
 const documentKey = new RegExp(
-  `^(?:private/)?(?:${repositoryTypes.join('|')})/[^/]+/[^/]+/\\.hub/(?:repository\\.json$|commits/)`,
+  `^(?:private/)?(?:${repositoryTypes.join('|')})/[^/]+/[^/]+/\\.hub/(?:repository\\.json$|commits/|lists/)`,
 );
 
-/** Whether the hub would read an object with this key as the document of a repository or of a commit. */
+/** Whether the hub would read an object with this key as the document of a repository, a commit or a list. */
 export function isDocumentKey(key: string): boolean {
   return documentKey.test(key);
 }
@@ -101,7 +131,7 @@ export function isInRepository(key: string): boolean {
 
 /** Whether the key is that of a file of some revision. */
 export function isRevisionFileKey(key: string): boolean {
-  return isInRepository(key) && /^[0-9a-f]{40}\//.test(key.replace(repositoryKeyStart, ''));
+  return isInRepository(key) && /^(?:[0-9a-f]{40}|\.files\/[0-9a-f]{32})\//.test(key.replace(repositoryKeyStart, ''));
 }
 
 /** Whether the key is that of a file of some revision, or of one of the hub's own objects. */

@@ -74,6 +74,7 @@ function edgeStore(deps: EdgeStoreDependencies, reads: Reads): Wrapper<ObjectSto
     listVersions: async (bucket, ...rest) => await store.listVersions(served(bucket), ...rest),
     // The edge's catalog lacks the records that these calls read.
     freeQuota: atUpstream,
+    formatLevel: atUpstream,
     listParts: atUpstream,
     listUploads: atUpstream,
     listLocks: atUpstream,

@@ -8,13 +8,18 @@ import { KiB } from '../../base/units.ts';
 import { maxDocumentBytes, maxRepositoryBytes } from '../../contracts/hub/documents.ts';
 import type { ObjectInfo } from '../../store/object/store.ts';
 
-/** The size of the documents in the cache. It is enough for the largest commit and its repository. */
-const maxCachedBytes = maxDocumentBytes + maxRepositoryBytes;
+/** The size of the documents in the cache. It is enough for the largest commit, its lists and its repository. */
+const maxCachedBytes = 2 * maxDocumentBytes + maxRepositoryBytes;
 /** A failure, and even an empty document, counts this much. */
 const minEntryBytes = KiB;
 
-/** `info` describes the object that was really read, which may be newer than the one that was asked for. */
-type Loaded<T> = { readonly info: ObjectInfo; readonly parsed: T | CopysetError };
+type Loaded<T> = {
+  /** The object that was really read, which may be newer than the one that was asked for. */
+  readonly info: ObjectInfo;
+  readonly parsed: T | CopysetError;
+  /** The size of the other documents whose content `parsed` keeps in memory. */
+  readonly moreBytes?: number;
+};
 type Load<T> = () => Promise<Loaded<T> | undefined>;
 
 /** Returns the error `format.damaged` instead of throwing it. */
@@ -33,12 +38,15 @@ export class DocumentCache {
   readonly #loading = new Map<string, Promise<Loaded<unknown> | undefined>>();
   #bytes = 0;
 
-  /** Resolves with undefined if the object is gone. All calls for one key must load the same type of document. */
-  async read<T>(bucket: string, current: ObjectInfo, load: Load<T>): Promise<T | undefined> {
-    const name = nameOf(bucket, current);
+  /**
+   * Resolves with undefined if the object is gone. `scope` has the bucket's name. All calls for one scope and key must
+   * load the same type of value.
+   */
+  async read<T>(scope: string, current: ObjectInfo, load: Load<T>): Promise<T | undefined> {
+    const name = nameOf(scope, current);
     const loaded = (this.#entries.get(name) ?? (await this.#loadOnce(name, load))) as Loaded<T> | undefined;
     if (loaded === undefined) return undefined;
-    this.#keep(nameOf(bucket, loaded.info), loaded);
+    this.#keep(nameOf(scope, loaded.info), loaded);
     if (loaded.parsed instanceof CopysetError) throw loaded.parsed;
     return loaded.parsed;
   }
@@ -69,10 +77,10 @@ export class DocumentCache {
   }
 }
 
-function nameOf(bucket: string, { key, etag }: ObjectInfo): string {
-  return `${bucket}/${key} ${etag}`;
+function nameOf(scope: string, { key, etag }: ObjectInfo): string {
+  return `${scope}/${key} ${etag}`;
 }
 
-function bytesOf({ info, parsed }: Loaded<unknown>): number {
-  return Math.max(minEntryBytes, parsed instanceof CopysetError ? 0 : info.bytes);
+function bytesOf({ info, parsed, moreBytes = 0 }: Loaded<unknown>): number {
+  return Math.max(minEntryBytes, parsed instanceof CopysetError ? 0 : info.bytes + moreBytes);
 }

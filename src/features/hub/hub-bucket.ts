@@ -11,14 +11,19 @@ import { objectPieces } from '../../base/text/json.ts';
 import { KiB } from '../../base/units.ts';
 import {
   type Commit,
+  type CommitDocument,
   damagedDocument,
+  type ListEntry,
+  limitFiles,
   maxDocumentBytes,
   maxRepositoryBytes,
   parsingCommit,
+  parsingList,
   parsingRepository,
   type RepositoryDocument,
 } from '../../contracts/hub/documents.ts';
-import { commitKey, type RepositoryPlace, repositoryKey } from '../../contracts/hub/layout.ts';
+import { commitKey, listKey, type RepositoryPlace, repositoryKey } from '../../contracts/hub/layout.ts';
+import { filesOfLists, missingList } from '../../contracts/hub/lists.ts';
 import type { WriteOrigin } from '../../contracts/s3/notifications.ts';
 import type { Body, ObjectInfo, ObjectStore, WriteCondition } from '../../store/object/store.ts';
 import { type DocumentCache, parsedOrDamaged } from './document-cache.ts';
@@ -94,24 +99,80 @@ export class HubBucket {
   async writeRepository(place: RepositoryPlace & { readonly etag?: string }, document: RepositoryDocument) {
     const condition = place.etag === undefined ? ({ ifNoneMatch: '*' } as const) : { ifMatch: [place.etag] };
     this.#deps.repositoryKeys?.add(repositoryKey(place));
-    try {
-      await this.#writeJson(repositoryKey(place), [JSON.stringify(document)], maxRepositoryBytes, condition);
-      return true;
-    } catch (error) {
-      if (isCopysetError(error, 'precondition_failed') || isMissing(error)) return false;
-      throw error;
-    }
+    return await isWritten(
+      this.#writeJson(repositoryKey(place), [JSON.stringify(document)], maxRepositoryBytes, condition),
+    );
   }
 
+  /** Reads only the commit's own document, which lacks the files of a large commit. */
+  async readCommitDocument(place: RepositoryPlace, id: string): Promise<CommitDocument | undefined> {
+    return (await this.#findCommit(place, id))?.document;
+  }
+
+  /** Reads a commit with all its files. Rejects with `format.damaged` if a document is invalid or a list is missing. */
   async readCommit(place: RepositoryPlace, id: string): Promise<Commit | undefined> {
-    const key = commitKey(place, id);
-    const current = await orMissing(this.store.head(this.name, key, this.options));
-    return current && (await this.#readCached(current, maxDocumentBytes, (text) => parsingCommit(text, key)));
+    const found = await this.#findCommit(place, id);
+    if (found === undefined) return undefined;
+    const { info, document } = found;
+    if (document.lists === undefined) return document as Commit;
+    const moreBytes = document.lists.reduce((sum, { bytes }) => sum + bytes, 0);
+    if (moreBytes > maxDocumentBytes) throw damagedDocument(info.key, 'its lists are too large');
+    const load = async () => {
+      const lists = await this.readLists(place, document);
+      if (lists === undefined) return undefined;
+      const files = limitFiles(await computeInSteps(filesOfLists(lists), this.options), info.key);
+      return { info, parsed: { ...document, files }, moreBytes };
+    };
+    return await this.#deps.documents.read(`files in ${this.name}`, info, load);
   }
 
-  /** Outside a mirror, all files of the commit must be stored before this call. */
-  async writeCommit(place: RepositoryPlace, commit: Commit): Promise<void> {
-    await this.#writeJson(commitKey(place, commit.id), objectPieces(commit, 'files', commit.files), maxDocumentBytes);
+  /** Reads the lists of a commit, except the first `skipped`. Resolves with undefined if the commit has been pruned. */
+  async readLists(place: RepositoryPlace, commit: CommitDocument, skipped = 0): Promise<ListEntry[][] | undefined> {
+    const lists: ListEntry[][] = [];
+    for (const { folder, bytes } of commit.lists?.slice(skipped) ?? []) {
+      const key = listKey(place, folder);
+      const current = await orMissing(this.store.head(this.name, key, this.options));
+      const list = current && (await this.#readCached(current, bytes, (text) => parsingList(text, key)));
+      if (list !== undefined) lists.push(list);
+      // A prune deletes a commit before its lists.
+      else if ((await this.#findCommit(place, commit.id)) === undefined) return undefined;
+      else throw missingList(key);
+    }
+    return lists;
+  }
+
+  /** Resolves with the size of the document in bytes. */
+  async writeList(place: RepositoryPlace, folder: string, entries: readonly ListEntry[]): Promise<number> {
+    return await this.#writeJson(
+      listKey(place, folder),
+      objectPieces({ format: 1 }, 'entries', entries),
+      maxDocumentBytes,
+    );
+  }
+
+  /** Outside a mirror, all files and lists of the commit must be stored before this call. */
+  async writeCommit(place: RepositoryPlace, commit: CommitDocument): Promise<void> {
+    const json = commit.files === undefined ? [JSON.stringify(commit)] : objectPieces(commit, 'files', commit.files);
+    await this.#writeJson(commitKey(place, commit.id), json, maxDocumentBytes);
+  }
+
+  /** Records that the prefix of a commit is complete. Resolves with false, and writes nothing, if it has no document. */
+  async markFilled(place: RepositoryPlace, id: string): Promise<boolean> {
+    const found = await this.#findCommit(place, id);
+    if (found === undefined || found.document.isFilled === true) return found !== undefined;
+    const { key, etag } = found.info;
+    const json = [JSON.stringify({ ...found.document, isFilled: true })];
+    if (await isWritten(this.#writeJson(key, json, maxDocumentBytes, { ifMatch: [etag] }))) return true;
+    return (await this.readCommitDocument(place, id))?.isFilled === true;
+  }
+
+  async #findCommit(place: RepositoryPlace, id: string) {
+    const key = commitKey(place, id);
+    function* parse(text: string, info: ObjectInfo): Computation<{ info: ObjectInfo; document: CommitDocument }> {
+      return { info, document: yield* parsingCommit(text, key) };
+    }
+    const current = await orMissing(this.store.head(this.name, key, this.options));
+    return current && (await this.#readCached(current, maxDocumentBytes, parse));
   }
 
   async #readCached<T>(
@@ -135,12 +196,24 @@ export class HubBucket {
     return await this.#deps.documents.read(this.name, current, load);
   }
 
-  async #writeJson(key: string, json: Iterable<string>, maxBytes: number, condition?: WriteCondition): Promise<void> {
+  async #writeJson(key: string, json: Iterable<string>, maxBytes: number, condition?: WriteCondition): Promise<number> {
     const bytes = await encodeInSteps(json);
     if (bytes.byteLength > maxBytes)
       throw hubError('TooLarge', `${key} would exceed ${maxBytes} bytes; use fewer files or shorter names`);
     const object = { body: bodyOf(bytes), headers: { contentType: 'application/json', metadata: {} } };
     await this.store.put(this.name, key, object, { ...this.options, condition });
+    return bytes.byteLength;
+  }
+}
+
+/** Resolves with false instead of rejecting if the condition of the write is not met. */
+export async function isWritten(write: Promise<unknown>): Promise<boolean> {
+  try {
+    await write;
+    return true;
+  } catch (error) {
+    if (isCopysetError(error, 'precondition_failed') || isMissing(error)) return false;
+    throw error;
   }
 }
 

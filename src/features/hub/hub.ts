@@ -121,6 +121,7 @@ export class Hub implements HubApi {
         outcome,
         stopCountingAsLoad,
         forwardToHome,
+        beginChange: request.beginChange,
         may: (action, ...keys) => permissions.may(action, keys),
         require: (action, ...keys) => permissions.require(action, keys),
         scopedToken: (scope, lifetimeMs) =>

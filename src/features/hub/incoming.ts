@@ -8,7 +8,8 @@ import { type CopysetError, throwIfBug } from '../../base/errors.ts';
 import { startHash } from '../../base/hash/hash.ts';
 import { type ByteSink, type ByteSource, byteSourceOf } from '../../base/streams/byte-source.ts';
 import { MiB } from '../../base/units.ts';
-import { hashMetadata, incomingPrefix, type RepositoryPlace, revisionPrefix } from '../../contracts/hub/layout.ts';
+import { fileKey } from '../../contracts/hub/documents.ts';
+import { hashMetadata, incomingPrefix, type RepositoryPlace } from '../../contracts/hub/layout.ts';
 import type { Body, CompletedPart, ObjectHeaders } from '../../store/object/store.ts';
 import { hubError } from './errors.ts';
 import { type HubBucket, orMissing, type Repository } from './hub-bucket.ts';
@@ -188,9 +189,12 @@ export async function findContents(
   const incoming = await mapInSteps(missing.keys(), (sha256) => [sha256, incomingKey(repository, sha256)] as const);
   await mapBounded(incoming, lookupsAtOnce, look);
   for await (const id of missing.size === 0 ? [] : commitsToSearch(call.bucket, repository, inAllCommits)) {
+    const commit = await call.bucket.readCommit(repository, id);
+    if (commit === undefined) continue;
     const keys = new Map<string, string>();
-    await mapInSteps((await call.bucket.readCommit(repository, id))?.files ?? [], ({ sha256, path }) => {
-      if (sha256 !== undefined && missing.has(sha256)) keys.set(sha256, revisionPrefix(repository, id) + path);
+    await mapInSteps(commit.files, (file) => {
+      if (file.sha256 !== undefined && missing.has(file.sha256))
+        keys.set(file.sha256, fileKey(repository, commit, file));
     });
     await mapBounded([...keys], lookupsAtOnce, look);
     if (missing.size === 0) break;

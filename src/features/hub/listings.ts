@@ -1,5 +1,12 @@
 /** Reads the listings of the store page by page. */
-import { commitsPrefix, isCommitId, type RepositoryPlace } from '../../contracts/hub/layout.ts';
+import {
+  commitsPrefix,
+  isCommitId,
+  isFolder,
+  listsPrefix,
+  type RepositoryPlace,
+  sharedPrefix,
+} from '../../contracts/hub/layout.ts';
 import type {
   ListedObject,
   ListPage,
@@ -57,4 +64,12 @@ export async function* commitIds(bucket: HubBucket, place: RepositoryPlace, digi
     const id = key.slice(prefix.length, -'.json'.length);
     if (isCommitId(id)) yield id;
   }
+}
+
+/** Returns the names of the shared folders that have a file or a list. */
+export async function sharedFolders(bucket: HubBucket, place: RepositoryPlace): Promise<Set<string>> {
+  const names = await Array.fromAsync(foldersBelow(bucket, sharedPrefix(place)));
+  const prefix = listsPrefix(place);
+  for await (const { key } of objectsBelow(bucket, prefix)) names.push(key.slice(prefix.length, -'.json'.length));
+  return new Set(names.filter(isFolder));
 }

@@ -1,9 +1,15 @@
 /** Finds the repository and the revision that a request names, and checks that its sender may read them. */
 import type { CopysetError } from '../../base/errors.ts';
-import { type Commit, type HubFile, resolveRevision } from '../../contracts/hub/documents.ts';
-import { isRepositoryId, type RepositoryName, type RepositoryType, repositoryKey } from '../../contracts/hub/layout.ts';
+import { type Commit, fileKey, type HubFile, resolveRevision } from '../../contracts/hub/documents.ts';
+import {
+  isRepositoryId,
+  type RepositoryName,
+  type RepositoryType,
+  repositoryKey,
+  revisionPrefix,
+} from '../../contracts/hub/layout.ts';
 import { tokenAdvice } from './authenticate.ts';
-import { firstFrom } from './changes/tree.ts';
+import { fileIn } from './changes/tree.ts';
 import { hubError } from './errors.ts';
 import type { HubBucket, Repository } from './hub-bucket.ts';
 import { commitIds } from './listings.ts';
@@ -79,6 +85,13 @@ export async function readRevision(bucket: HubBucket, repository: Repository, re
 }
 
 export function fileAt(commit: Commit, path: string): HubFile | undefined {
-  const file = commit.files[firstFrom(commit.files, path)];
-  return file?.path === path ? file : undefined;
+  return fileIn(commit.files, path);
+}
+
+/**
+ * Returns the keys for which a reader of the file needs `s3:GetObject`. A policy for the prefix of a commit applies
+ * before that prefix is filled, too.
+ */
+export function keysToRead({ repository, commit }: Revision, file: HubFile): string[] {
+  return [...new Set([revisionPrefix(repository, commit.id) + file.path, fileKey(repository, commit, file)])];
 }

@@ -39,7 +39,7 @@ export type HubAction = 's3:GetObject' | 's3:PutObject' | 's3:DeleteObject' | 's
 export type ScopedToken = { readonly token: string; readonly expiresAtMs: number };
 
 /** An authenticated request. */
-export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad' | 'outcome'> & {
+export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad' | 'outcome' | 'beginChange'> & {
   readonly method: string;
   readonly isWrite: boolean;
   /** The undecoded path below the endpoint. */

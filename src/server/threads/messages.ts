@@ -123,6 +123,7 @@ const storeVerbs: Signatures<Contracts['store']> = {
   deleteBucket: { args: 1, options: {} },
   headBucket: { args: 1, options: { withRules: true, awaitsHome: true, hasFailed: true, isForStranger: true } },
   freeQuota: { args: 1, options: {} },
+  formatLevel: { args: 0, options: {} },
   listBuckets: { args: 0, options: { page: true, requester: true } },
   put: {
     args: 3,

@@ -3,6 +3,7 @@
 import { shareOf } from '../../base/teams/fair-shares.ts';
 import { TeamSemaphore } from '../../base/teams/team-semaphore.ts';
 import { findBucket, removeBucket, scanBucketPage } from '../catalog/buckets.ts';
+import { readFormatLevel } from '../catalog/format-level.ts';
 import { ListingGaps } from '../catalog/listing-gaps.ts';
 import { freeQuota } from '../catalog/quotas.ts';
 import { appLocks } from './app-locks.ts';
@@ -50,6 +51,7 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
     },
     freeQuota: async (name, options) =>
       freeQuota(context.kv, (await findBucket(context.kv, name, options)).record, options),
+    formatLevel: (options) => readFormatLevel(context.kv, options),
     listBuckets: ({ page, ...options } = {}) =>
       Array.fromAsync(scanBucketPage(context.kv, page, options), listedBucket),
     put: (bucket, key, object, options = {}) => putObject(charging(options), { bucket, key }, object, options),

@@ -432,6 +432,8 @@ export type ObjectStore = AppLocks & {
   readonly headBucket: (name: string, options?: HeadBucketOptions) => Promise<BucketInfo>;
   /** Resolves with the bytes that the bucket's quota has left, or with undefined if there is no quota. */
   readonly freeQuota: (name: string, options?: CallOptions) => Promise<number | undefined>;
+  /** Resolves with the format level that the store has enabled. It never falls. */
+  readonly formatLevel: (options?: CallOptions) => Promise<number>;
   readonly listBuckets: (
     options?: CallOptions & Charged & { readonly page?: BucketPage },
   ) => Promise<readonly ListedBucket[]>;

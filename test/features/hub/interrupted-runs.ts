@@ -12,12 +12,20 @@ import { storeIncoming } from '../../../src/features/hub/incoming.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
 import { model } from './read-requests.ts';
-import { bucketOf, cleanUp, leftoversIn, visibleCommits } from './stored-state.ts';
+import { bucketOf, cleanUp, leftoversIn, setFormatLevel, visibleCommits } from './stored-state.ts';
 import { pointerOf } from './uploader.ts';
 
-function writerOf(store: ObjectStore, signal?: AbortSignal): Writer {
+/** With a low limit, even the few files of these tests are shared. */
+type Limit = { readonly maxCopiedFiles?: number };
+
+export const layouts: readonly [string, Limit][] = [
+  ['copied files', {}],
+  ['shared files', { maxCopiedFiles: 1 }],
+];
+
+export function writerOf(store: ObjectStore, limit: Limit, signal?: AbortSignal): Writer & Limit {
   const permissions = { may: async () => true, require: async () => undefined };
-  return { bucket: bucketOf(store, signal), clock: systemClock, random: systemRandom, ...permissions };
+  return { bucket: bucketOf(store, signal), clock: systemClock, random: systemRandom, ...permissions, ...limit };
 }
 
 export const small = (path: string, text: string): FileChange => ({ kind: 'small', path, content: Buffer.from(text) });
@@ -28,8 +36,14 @@ export async function large(writer: Writer, path: string, text: string): Promise
   return { kind: 'large', path, sha256, size };
 }
 
-export async function commitTo(writer: Writer, ...changes: FileChange[]): Promise<string> {
-  return await commit(writer, await readAgain(writer.bucket, model), { branch: 'main', title: 'Upload', changes });
+export async function commitTo(writer: Writer & Limit, ...changes: FileChange[]): Promise<string> {
+  const { maxCopiedFiles = 100 } = writer;
+  return await commit(writer, await readAgain(writer.bucket, model), {
+    branch: 'main',
+    title: 'Upload',
+    changes,
+    maxCopiedFiles,
+  });
 }
 
 export const before = { kept: 'kept', replaced: 'old', deleted: 'deleted' };
@@ -66,16 +80,18 @@ export const afterOther = (change: (other: Writer) => Promise<unknown>): Interru
 });
 
 /** Yields the outcome of one run for each call of the change, in steps of `step`. Every second run has versioning. */
-export async function* runs(
+export async function* runsWith(
+  limit: Limit,
   change: (writer: Writer, first: string) => Promise<unknown>,
   { at, isFatal }: Interruption,
   step = 1,
 ) {
   for (let chosen = 1; ; chosen += step) {
-    const { store } = await startMemoryStorage({ volumes: 1, bucketDefaults: { copies: 1, writeQuorum: 1 } });
+    const { store, kv } = await startMemoryStorage({ volumes: 1, bucketDefaults: { copies: 1, writeQuorum: 1 } });
+    await setFormatLevel(kv);
     await store.createBucket('bucket');
     if (chosen % 2 === 0) await store.changeBucket('bucket', { versioning: 'enabled' });
-    const other = writerOf(store);
+    const other = writerOf(store, limit);
     await createRepository(other, model);
     const first = await commitTo(other, small('kept', 'kept'));
     await commitTo(other, small('replaced', 'old'), small('deleted', 'deleted'));
@@ -89,7 +105,7 @@ export async function* runs(
       };
     const interrupted = Object.fromEntries(Object.entries(store).map(([name, each]) => [name, wrap(each as never)]));
     let isDone = true;
-    await change(writerOf(interrupted as ObjectStore, stop.signal), first).catch((error: unknown) => {
+    await change(writerOf(interrupted as ObjectStore, limit, stop.signal), first).catch((error: unknown) => {
       throwIfBug(error);
       isDone = false;
     });

@@ -8,7 +8,7 @@ import { changeRepository } from '../../../src/features/hub/changes/repository.t
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { startTestS3Api, type TestS3Api, type TestS3ApiOptions, testKey } from '../../support/s3-api.ts';
 import { model } from './read-requests.ts';
-import { bucketOf } from './stored-state.ts';
+import { bucketOf, setFormatLevel } from './stored-state.ts';
 
 export type Line = { readonly key: string; readonly value: object };
 
@@ -24,6 +24,9 @@ export const lines = {
   deletedFile: (path: string): Line => ({ key: 'deletedFile', value: { path } }),
   deletedFolder: (path: string): Line => ({ key: 'deletedFolder', value: { path } }),
 };
+
+/** A revision with these files is just large enough to share them. */
+export const manyFiles = Array.from({ length: 501 }, (_, at) => lines.file(`data/${at}`, `${at}`));
 
 export function pointerOf(content: string | Uint8Array) {
   return { oid: hash('sha256', content), size: Buffer.byteLength(content) };
@@ -114,6 +117,7 @@ export class Uploader {
 export async function startWithModel(options?: TestS3ApiOptions) {
   const api = await startTestS3Api(options);
   const { store } = api.storage;
+  await setFormatLevel(api.storage.kv);
   const hub = Uploader.of(api);
   await hub.create();
   const changeDocument = (change: Partial<RepositoryDocument>) =>

@@ -7,7 +7,7 @@ import { maxFiles } from '../../../src/contracts/hub/documents.ts';
 import { stagingPrefix } from '../../../src/contracts/hub/intake.ts';
 import { type RepositoryType, repositoryKey } from '../../../src/contracts/hub/layout.ts';
 import { findRoute } from '../../../src/features/hub/routes.ts';
-import { type Line, lines, pointerOf } from '../../features/hub/uploader.ts';
+import { type Line, lines, manyFiles, pointerOf } from '../../features/hub/uploader.ts';
 import { fileOf, shardOf, xorbOf } from '../../features/hub/xet/messages.ts';
 import { askMany, deepFolder, pageEntries, times } from '../../support/costly/inputs.ts';
 import { maxDataBytes } from '../../support/costly/tenant.ts';
@@ -176,6 +176,10 @@ const changeCases = [
     committing(() => times(4, (at) => lines.file(`${at}`, randomBytes(5 * MiB).toString('hex')))),
     'with the longest lines',
   ),
+  hubCase(`POST ${repository}/fill-prefix/:revision`, async (world) => ({
+    params: { id: await newRepository(world, deepFiles(), manyFiles) },
+    contains: ['"prefix"', 1],
+  })),
   hubCase(`POST ${repository}/super-squash/:name`, withHistory({ message: 'm'.repeat(10_000) })),
   hubCase(`POST ${repository}/prune`, withHistory({ keep: 0 })),
   hubCase(`PUT ${repository}/settings`, withHistory({ private: true })),

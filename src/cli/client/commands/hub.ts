@@ -5,6 +5,7 @@ import { cmd, sh } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { type Command, type CommandContext, exitCodes } from '../../../clients/terminal/command.ts';
 import { presenceOf, printName } from '../../../contracts/hub/browse.ts';
+import { hasPrefix } from '../../../contracts/hub/documents.ts';
 import { revisionPrefix } from '../../../contracts/hub/layout.ts';
 import { maxPortableLength } from '../../../contracts/hub/tokens.ts';
 import { connectS3, endpointOptionNames } from '../../common/connect-s3.ts';
@@ -59,7 +60,11 @@ const path = defineCommand({
     const bucket = parseBucket(call.options.repositoryBucket);
     using client = await connectS3(call, context);
     const reader = readerOf(client, bucket);
-    const { repository, commit } = await requireRevision(reader, call.args[0] ?? '');
+    const found = await requireRevision(reader, call.args[0] ?? '');
+    const { repository } = found;
+    const commit = hasPrefix(found.commit)
+      ? found.commit
+      : await (await import('../hub/fill-prefix.ts')).fillPrefix(call, context, { reader, ...found });
     const { missing, isDamaged } = await presenceOf(reader, repository, commit);
     const lack = `the prefix lacks ${missing?.length} of ${counted(commit.files.length, 'file')}`;
     if (isDamaged) {

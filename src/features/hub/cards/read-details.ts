@@ -6,10 +6,9 @@ import { perThread } from '../../../base/collections/per-thread.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import { type Details, parseDetails, printDetails } from '../../../contracts/hub/details.ts';
-import { hashOf } from '../../../contracts/hub/documents.ts';
-import { revisionPrefix } from '../../../contracts/hub/layout.ts';
+import { fileKey, hashOf } from '../../../contracts/hub/documents.ts';
 import { readBytes } from '../hub-bucket.ts';
-import { fileAt, type Revision } from '../lookup.ts';
+import { fileAt, keysToRead, type Revision } from '../lookup.ts';
 import type { HubCall } from '../route.ts';
 import { openFile } from '../routes/download.ts';
 
@@ -43,9 +42,10 @@ export async function readDetails(call: HubCall, revision: Revision): Promise<De
 
 type Found = Awaited<ReturnType<typeof findReadable>>;
 
-async function findReadable(call: HubCall, { repository, commit }: Revision, path: string) {
-  const [file, key] = [fileAt(commit, path), revisionPrefix(repository, commit.id) + path];
-  return file !== undefined && (await call.may('s3:GetObject', key)) ? { file, key } : undefined;
+async function findReadable(call: HubCall, revision: Revision, path: string) {
+  const file = fileAt(revision.commit, path);
+  if (file === undefined || !(await call.may('s3:GetObject', ...keysToRead(revision, file)))) return undefined;
+  return { file, key: fileKey(revision.repository, revision.commit, file) };
 }
 
 /** Resolves with an empty text if there is no file to read, and with undefined if its object is missing. */

@@ -3,8 +3,10 @@
  * while old commits or the whole repository are being removed. It takes these steps:
  *
  * 1. It enters its random id into the repository's list `unlisted`. If the server dies, that entry leads to its files.
- * 2. It stores the files that the client sends or has uploaded under its own prefix.
- * 3. It copies the other files from the head of the branch, and writes its document.
+ * 2. It stores the files that the client sends or has uploaded. A small revision has them under its own prefix, and a
+ *    large one in its shared folder.
+ * 3. A small revision copies the other files from the head of the branch. A large one refers to them in its lists, and
+ *    gets its prefix only on demand; see prefix.ts. Then the commit writes its document.
  * 4. One conditional write moves the branch and removes the entry. If the branch has moved meanwhile, step 3 is
  *    repeated for the files that differ. If the entry was discarded, the commit fails.
  */
@@ -15,20 +17,33 @@ import { computeInSteps, mapInSteps, Steps } from '../../../base/async/steps.ts'
 import { deadline } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { startHash } from '../../../base/hash/hash.ts';
+import { totalBytes } from '../../../contracts/hub/browse.ts';
 import {
   type Commit,
+  type CommitDocument,
+  fileKey,
   type HubFile,
   hashOf,
+  type ListEntry,
   lfsPointer,
   maxDocumentBytes,
   maxFiles,
 } from '../../../contracts/hub/documents.ts';
-import { commitKey, hashMetadata, repositoryKey, revisionPrefix } from '../../../contracts/hub/layout.ts';
-import type { ObjectInfo } from '../../../store/object/store.ts';
+import {
+  commitKey,
+  folderOf,
+  listKey,
+  repositoryKey,
+  revisionPrefix,
+  sharedPrefix,
+} from '../../../contracts/hub/layout.ts';
+import { countKeptLists, filesOfLists, isFile, merging } from '../../../contracts/hub/lists.ts';
+import { dataSetsLevel } from '../../../contracts/storage/format-level.ts';
 import { hubError, isHubError } from '../errors.ts';
-import { bodyOf, orMissing, type Repository } from '../hub-bucket.ts';
+import { bodyOf, type Repository } from '../hub-bucket.ts';
 import { type Content, findContents, headersWithHash, incomingKey, type LargeFile } from '../incoming.ts';
 import { type FileChange, missingContent, withSizes } from './file-changes.ts';
+import { copyFile, damagedFile } from './prefix.ts';
 import { forgetCommits, inParallel, purgeBelow, removeCommit } from './removal.ts';
 import {
   changeRepository,
@@ -49,8 +64,14 @@ export type CommitRequest = Pick<Commit, 'title' | 'description' | 'author'> & {
   /** If set, the commit has no parent, so that the history of the branch begins with it. */
   readonly isSquash?: boolean;
   readonly changes: AsyncIterable<FileChange> | Iterable<FileChange>;
+  /** A revision with more files shares them with other commits instead of copying them. */
+  readonly maxCopiedFiles?: number;
 };
 
+/** Even the largest models have fewer files, so their prefixes are complete without a further request. */
+const defaultMaxCopiedFiles = 500;
+/** The document of a list has fewer bytes than this beside its entries. */
+const listOverheadBytes = 32;
 const cleanupMs = 60_000;
 
 /**
@@ -74,6 +95,8 @@ export async function commit(writer: Writer, repository: Repository, request: Co
   }
 }
 
+type StoredContent = Pick<CommitDocument, 'format' | 'files' | 'lists' | 'total'>;
+
 class Draft {
   readonly id: string;
   readonly #writer: Writer;
@@ -87,6 +110,8 @@ class Draft {
   readonly #large = new Set<HubFile>();
   /** A write that failed may still have moved the branch, so the files must then be kept. */
   #mayBeVisible = false;
+  /** Whether the files go to the commit's shared folder. This is decided before the first one is stored. */
+  #isShared: boolean | undefined;
 
   constructor(writer: Writer, repository: Repository, request: CommitRequest) {
     this.id = newCommitId(writer);
@@ -113,7 +138,19 @@ class Draft {
       const object = { body: bodyOf(content), headers: headersWithHash(file.oid) };
       await bucket.store.put(bucket.name, key, object, { ...bucket.options, isInternal: true });
     };
-    for await (const batch of this.#smallFiles()) await eachBounded(batch, inParallel, put, bucket.options);
+    for await (const batch of this.#smallFiles()) {
+      this.#isShared ??= await this.#shouldShare();
+      await eachBounded(batch, inParallel, put, bucket.options);
+    }
+  }
+
+  /** Either answer gives a valid commit on any head, so it does not matter that more changes may follow. */
+  async #shouldShare(): Promise<boolean> {
+    const { bucket } = this.#writer;
+    const { branch, maxCopiedFiles = defaultMaxCopiedFiles } = this.#request;
+    const head = await bucket.readCommit(this.#repository, findBranch(this.#repository, branch).commit);
+    const isLarge = this.#changes.exceed(head?.files ?? [], maxCopiedFiles);
+    return isLarge && (await bucket.store.formatLevel(bucket.options)) >= dataSetsLevel;
   }
 
   /** Records all changes. Yields the small files in batches that need little memory, and have no path twice. */
@@ -138,7 +175,7 @@ class Draft {
       this.#stored.set(path, file.oid);
       batch.set(path, { file, content: change.content });
       batchBytes += file.size;
-      if (batch.size < 256 && batchBytes < 2 ** 22) continue;
+      if (batch.size <= defaultMaxCopiedFiles && batchBytes < 2 ** 22) continue;
       yield batch.values();
       batch.clear();
       batchBytes = 0;
@@ -177,13 +214,15 @@ class Draft {
             'StaleParent',
             `The head of ${branch} is ${headId}, not ${parentCommit}. Fetch it and try again`,
           );
-        const files = await computeInSteps(this.#changes.applyTo(head.files), bucket.options);
+        const { files, changes } = await computeInSteps(this.#changes.applyTo(head.files), bucket.options);
         if (!isSquash && haveSameFiles(files, head.files)) return headId;
-        await this.#storeFiles(repository, head, files);
+        const content = await (this.#isShared
+          ? this.#storeChanges(repository, head, files, changes)
+          : this.#storeRevision(repository, head, files));
         // A commit is always newer than its parent, whatever the clocks of the nodes say.
         const createdAt = new Date(Math.max(clock.wallMs(), Date.parse(head.createdAt) + 1)).toISOString();
         const about = { parent: isSquash ? undefined : headId, title, description, author, createdAt, request };
-        await bucket.writeCommit(repository, { format: 1, id: this.id, ...about, files });
+        await bucket.writeCommit(repository, { id: this.id, ...about, ...content });
       } catch (error) {
         // The old head may have been pruned since the branch moved on.
         if (
@@ -198,7 +237,42 @@ class Draft {
     throw tooManyChanges(this.#repository);
   }
 
-  /** Makes the objects under the prefix equal to `files`. */
+  async #storeRevision(repository: Repository, head: Commit, files: readonly HubFile[]): Promise<StoredContent> {
+    await this.#storeFiles(repository, head, files);
+    return { format: 1, files: await mapInSteps(files, (file) => ({ ...file, folder: undefined })) };
+  }
+
+  /** Stores the changed files, and one list that has the changes and replaces the small lists of the head. */
+  async #storeChanges(
+    repository: Repository,
+    head: Commit,
+    files: readonly HubFile[],
+    changes: readonly ListEntry[],
+  ): Promise<StoredContent> {
+    const { bucket, require } = this.#writer;
+    const folder = folderOf(this.id);
+    // No commit refers to the prefix of another one, so that a prune can remove each prefix as a whole.
+    const own = head.lists === undefined ? files : changes;
+    await require('s3:PutObject', listKey(repository, folder));
+    await this.#storeFiles(repository, head, (await computeInSteps(filtering(own, isFile))) as HubFile[]);
+    const entries = await mapInSteps(own, (entry): ListEntry => (isFile(entry) ? { ...entry, folder } : entry));
+    const sizes = await mapInSteps(entries, (entry) => Buffer.byteLength(JSON.stringify(entry)) + 1);
+    const changeBytes = sizes.reduce((sum, bytes) => sum + bytes, listOverheadBytes);
+    const mergeFrom = async (kept: number) => {
+      const lists = await bucket.readLists(repository, head, kept);
+      if (lists === undefined) throw this.#damaged(commitKey(repository, head.id));
+      const merge = kept === 0 ? filesOfLists : merging;
+      return { kept, list: await computeInSteps<ListEntry[]>(merge([...lists, entries]), bucket.options) };
+    };
+    // A squash must not keep the names of deleted files.
+    const merged = await mergeFrom(this.#request.isSquash ? 0 : countKeptLists(head.lists ?? [], changeBytes));
+    const { kept, list } = merged.list.length > maxFiles ? await mergeFrom(0) : merged;
+    const bytes = await bucket.writeList(repository, folder, list);
+    const lists = [...(head.lists ?? []).slice(0, kept), { folder, bytes }];
+    return { format: 2, lists, total: { files: files.length, bytes: totalBytes(files) } };
+  }
+
+  /** Makes the objects of this commit equal to `files`. */
   async #storeFiles(repository: Repository, head: Commit, files: readonly HubFile[]): Promise<void> {
     const { bucket } = this.#writer;
     const wanted = new Map<string, string>();
@@ -218,7 +292,7 @@ class Draft {
     await mapInSteps(large.entries(), ([at, file]) => contents.set(file, found[at]));
     const store = async (file: HubFile) => {
       const { path, sha256, size } = file;
-      const source = revisionPrefix(repository, head.id) + path;
+      const source = fileKey(repository, head, file);
       if (sha256 === undefined || !this.#large.has(file)) {
         if (!(await this.#copy(source, file))) throw this.#damaged(source);
         return;
@@ -233,19 +307,15 @@ class Draft {
     await eachBounded(missing, inParallel, store, bucket.options);
   }
 
-  /** Resolves with false if the source is missing, or is not this file. */
+  /** Resolves with false if the source is missing. */
   async #copy(source: string, file: HubFile): Promise<boolean> {
     const { bucket, require } = this.#writer;
     const key = this.#keyOf(file.path);
     await require('s3:GetObject', source);
     await require('s3:PutObject', key);
-    const condition = ({ bytes, headers }: ObjectInfo) => {
-      if (bytes !== file.size || headers.metadata[hashMetadata] !== hashOf(file)) throw this.#damaged(source);
-    };
-    const from = { bucket: bucket.name, key: source, condition };
-    const copy = await orMissing(bucket.store.copy(from, { bucket: bucket.name, key }, bucket.options));
-    if (copy !== undefined) this.#stored.set(file.path, hashOf(file));
-    return copy !== undefined;
+    const isCopied = await copyFile(bucket, file, { source, key });
+    if (isCopied) this.#stored.set(file.path, hashOf(file));
+    return isCopied;
   }
 
   /** Resolves with false if the branch is no longer at `headId`. */
@@ -290,16 +360,20 @@ class Draft {
     using limit = deadline(this.#writer.clock, cleanupMs, 'removing a failed commit');
     const bucket = this.#writer.bucket.withSignal(limit.signal);
     await removeCommit(bucket, this.#repository, this.id, purgeBelow);
+    if (this.#isShared) {
+      await purgeBelow(bucket, listKey(this.#repository, folderOf(this.id)));
+      await purgeBelow(bucket, this.#keyOf(''));
+    }
     await forgetCommits({ ...this.#writer, bucket }, this.#repository, new Set([this.id]));
   }
 
   #keyOf(path: string): string {
-    return revisionPrefix(this.#repository, this.id) + path;
+    const place = this.#repository;
+    return (this.#isShared ? sharedPrefix(place, folderOf(this.id)) : revisionPrefix(place, this.id)) + path;
   }
 
   #damaged(key: string) {
-    const problem = `s3://${this.#writer.bucket.name}/${key} was deleted or replaced over S3`;
-    return hubError('FileDamaged', `${problem}. Restore that object, or replace or delete the file in this commit`);
+    return damagedFile(this.#writer.bucket, key);
   }
 }
 

@@ -3,18 +3,22 @@
  *
  * 1. One conditional write enters the commits into the list `unlisted` as discarded. From then on they are not served,
  *    and no ref can name them. If anything else has changed the repository first, the commits are chosen again.
- * 2. Their objects are deleted, and then their entries. If the server dies first, leftovers.ts finishes that.
+ * 2. Their objects are deleted, then the shared files that no other commit uses, and then their entries. If the server
+ *    dies first, leftovers.ts finishes that.
  */
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { totalBytes } from '../../../contracts/hub/browse.ts';
 import type { RepositoryDocument } from '../../../contracts/hub/documents.ts';
 import {
   commitKey,
   incomingPrefix,
   isCommitId,
+  listsPrefix,
   type RepositoryPlace,
   repositoryKey,
   repositoryPrefix,
   revisionPrefix,
+  sharedPrefix,
 } from '../../../contracts/hub/layout.ts';
 import type { PruneRequest, PruneResult } from '../../../contracts/hub/prune.ts';
 import { isQuotaError } from '../../../store/catalog/quotas.ts';
@@ -65,6 +69,7 @@ export async function squash(writer: Writer, repository: Repository, request: Sq
   const branches = repository.document.branches.filter(({ name }) => name !== request.branch);
   const allowed = new Set(await orphansOf({ ...repository.document, branches }));
   for (const id of allowed) await requireDiscard(writer, repository, id);
+  await requireSharedDeletion(writer, repository);
   const head = await commit(writer, repository, { ...request, parentCommit, isSquash: true, changes: [] });
   await discard(writer, repository, ({ document }) => orphansOf(document), allowed);
   return head;
@@ -116,6 +121,7 @@ async function discard(
     return ids;
   };
   await writer.require('s3:PutObject', repositoryKey(place));
+  await requireSharedDeletion(writer, place);
   await mark(writer, place, chooseAllowed).catch(async (error: unknown) => {
     if (!lacksSpace(error)) throw error;
     const before = await readAgain(writer.bucket, place);
@@ -123,12 +129,17 @@ async function discard(
     if ((await readAgain(writer.bucket, place)).etag !== before.etag) throw tooManyChanges(place);
     for (const id of ids) await removeCommit(writer.bucket, place, id);
   });
-  await finishRemovals(writer, place);
+  await finishRemovals(writer, place, true);
 }
 
 async function requireDiscard(writer: Writer, place: RepositoryPlace, id: string): Promise<void> {
   await writer.require('s3:DeleteObject', commitKey(place, id));
   await requireDeletion(writer, revisionPrefix(place, id));
+}
+
+/** Which of the shared objects are unused is known only after the first step, so all of them are checked. */
+async function requireSharedDeletion(writer: Writer, place: RepositoryPlace): Promise<void> {
+  for (const prefix of [listsPrefix(place), sharedPrefix(place)]) await requireDeletion(writer, prefix);
 }
 
 /** A full bucket has no space for the entries, and its users prune to free some. The document has a limit, too. */
@@ -163,10 +174,10 @@ async function storedCommits(bucket: HubBucket, place: RepositoryPlace): Promise
  */
 function describer(bucket: HubBucket, place: RepositoryPlace) {
   const read = async (id: string) => {
-    const found = await bucket.readCommit(place, id);
+    const found = await bucket.readCommitDocument(place, id);
     const { title = '', createdAt = new Date(0).toISOString(), files = [], parent } = found ?? {};
-    const bytes = files.reduce((sum, { size }) => sum + size, 0);
-    return { id, parent, title, createdAt, files: files.length, bytes, hasDocument: found !== undefined };
+    const total = found?.total ?? { files: files.length, bytes: totalBytes(files) };
+    return { id, parent, title, createdAt, ...total, hasDocument: found !== undefined };
   };
   const known = new Map<string, Awaited<ReturnType<typeof read>>>();
   return async (id: string) => {

@@ -4,7 +4,7 @@ import type { HubCall } from '../route.ts';
 import { findBranch } from './repository.ts';
 
 /** This is about the size of a file's entry in the commit's document. */
-const bytesPerFile = 256;
+export const bytesPerFile = 256;
 
 /** Waits for the memory for the files of the branch, and for this many changes. */
 export async function reserveCommit(call: HubCall, repository: Repository, branch: string, changes = 0) {

@@ -4,7 +4,8 @@
  *
  * 1. A placeholder takes the target's key. It has `isDeleted`, so it is not served, and lists the commits as unlisted.
  *    If the server dies, leftovers.ts removes the copies like those of a deleted repository.
- * 2. The commits are copied with their ids. If the source has changed meanwhile, steps 1 and 2 are repeated.
+ * 2. The shared folders are copied, and then the commits with their ids. If the source has changed meanwhile, steps 1
+ *    and 2 are repeated.
  * 3. One conditional write turns the placeholder into the repository. Its `movedFrom` has the source's ETag.
  * 4. The source is deleted, if it still has that ETag. Otherwise the target is brought up to date first, which is
  *    possible as long as nobody has changed it.
@@ -17,17 +18,20 @@ import { type CopysetError, isCopysetError, throwIfBug } from '../../../base/err
 import { commitOfRevision, type RepositoryDocument } from '../../../contracts/hub/documents.ts';
 import {
   commitKey,
+  listKey,
   type RepositoryPlace,
   repositoryKey,
   repositoryPrefix,
   revisionPrefix,
+  sharedPrefix,
 } from '../../../contracts/hub/layout.ts';
 import { hubError } from '../errors.ts';
 import { orMissing, type Repository } from '../hub-bucket.ts';
-import { commitIds, objectsBelow } from '../listings.ts';
+import { commitIds, objectsBelow, sharedFolders } from '../listings.ts';
 import { deleteRepository } from './discard.ts';
 import { finishRemovals, inParallel } from './removal.ts';
 import { newCommitId, readAgain, refuseMirror, tooManyChanges, type Writer } from './repository.ts';
+import { runningFolders } from './uses.ts';
 
 /** Each round copies only the commits that were made during the one before. */
 const maxRounds = 20;
@@ -57,9 +61,10 @@ class Move {
   readonly #writer: Writer;
   readonly #from: RepositoryPlace;
   readonly #to: RepositoryPlace;
-  /** The commits that may have objects in the target, and those whose copy is complete. */
+  /** The commits that may have objects in the target. */
   readonly #begun = new Set<string>();
-  readonly #copied = new Set<string>();
+  /** The keys of the documents that were copied after all their files, with the ETags that they had. */
+  readonly #copied = new Map<string, string | undefined>();
   /** Identifies the placeholder into which the commits were copied. */
   #attempt: string | undefined;
 
@@ -120,15 +125,22 @@ class Move {
       target = await bucket.readRepository(this.#to);
       if (target?.document.movedFrom?.attempt !== attempt || target.document.changes !== undefined) return;
     }
-    for (const id of ids.difference(this.#copied)) await this.#copyCommit(id);
+    const folders = await sharedFolders(bucket, source);
+    // A commit that has begun since the source was read may still add files to its folder.
+    for (const folder of folders.difference(runningFolders(await readAgain(bucket, source))))
+      await this.#copyListed(sharedPrefix(source, folder), listKey(source, folder));
+    for (const id of ids) await this.#copyListed(revisionPrefix(source, id), commitKey(source, id));
     if ((await readAgain(bucket, source)).etag !== source.etag) return;
     // These commits were pruned in the source while they were being copied.
     const unlisted = [...this.#begun.difference(ids)].map((commit) => ({ commit, since, isDiscarded: true }));
     await bucket.writeRepository(target, { ...source.document, movedFrom, unlisted, changes: undefined });
   }
 
-  /** An object that is missing was pruned, or was deleted over S3. The document comes last, as in a new commit. */
-  async #copyCommit(id: string): Promise<void> {
+  /**
+   * Copies the files below a prefix, and then their document, as a new commit does. An object that is missing was
+   * pruned, or was deleted over S3.
+   */
+  async #copyListed(prefix: string, documentKey: string): Promise<void> {
     const { bucket, require } = this.#writer;
     const copy = async ({ key }: { readonly key: string }) => {
       const to = {
@@ -140,9 +152,15 @@ class Move {
       await require('s3:PutObject', to.key);
       await orMissing(bucket.store.copy({ bucket: bucket.name, key }, to, bucket.options));
     };
-    await eachBounded(objectsBelow(bucket, revisionPrefix(this.#from, id)), inParallel, copy, bucket.options);
-    await copy({ key: commitKey(this.#from, id) });
-    this.#copied.add(id);
+    // A document changes when its prefix has been filled, and the copy must then have the new files too.
+    for (let rounds = 0; rounds < maxRounds; rounds++) {
+      const etag = (await orMissing(bucket.store.head(bucket.name, documentKey, bucket.options)))?.etag;
+      if (this.#copied.has(documentKey) && (etag === undefined || etag === this.#copied.get(documentKey))) return;
+      await eachBounded(objectsBelow(bucket, prefix), inParallel, copy, bucket.options);
+      await copy({ key: documentKey });
+      this.#copied.set(documentKey, etag);
+    }
+    throw tooManyChanges(this.#from);
   }
 
   /** Removes the copies, but never those of a target that was published: the source may be gone already. */

@@ -1,8 +1,9 @@
 /** Creates and deletes branches and tags. */
-import { commitOfRevision } from '../../../contracts/hub/documents.ts';
+import { commitOfRevision, hasPrefix } from '../../../contracts/hub/documents.ts';
 import { isCommitId, type RepositoryPlace, repositoryKey } from '../../../contracts/hub/layout.ts';
 import { hubError } from '../errors.ts';
 import { readRevision } from '../lookup.ts';
+import { fillPrefix } from './prefix.ts';
 import { changeRepository, refuseMirror, type Writer } from './repository.ts';
 
 export type Ref = { readonly kind: 'branch' | 'tag'; readonly name: string };
@@ -15,7 +16,7 @@ const maxRefs = 1000;
 /** These are the rules of `git check-ref-format`. Clients also use the name as a path in their cache. */
 const forbidden = /[\p{Cc} ~^:?*[\\]|\.\.|@\{|\/\/|^[-/]|(?:^|\/)\.|[/.]$|\.lock(?:$|\/)|^refs\/|^(?:HEAD|@|)$/u;
 
-/** Gives the commit of `revision` a new name. */
+/** Gives the commit of `revision` a new name. A tag publishes a revision, so its prefix is filled first. */
 export async function createRef(writer: Writer, place: RepositoryPlace, { kind, name }: Ref, revision: string) {
   if (name.length > 200 || !name.isWellFormed() || forbidden.test(name) || isCommitId(name))
     throw hubError(
@@ -23,6 +24,7 @@ export async function createRef(writer: Writer, place: RepositoryPlace, { kind, 
       `${name.slice(0, 200)} is not a valid name for a ${kind}. Use letters, digits and "-"`,
     );
   await writer.require('s3:PutObject', repositoryKey(place));
+  let wanted = revision;
   await changeRepository(writer, place, async (repository) => {
     refuseMirror(repository);
     const { id, document } = repository;
@@ -34,9 +36,14 @@ export async function createRef(writer: Writer, place: RepositoryPlace, { kind, 
     if (refs.length >= maxRefs) throw hubError('TooLarge', `${id} has ${maxRefs} ${lists[kind]}. Delete some first`);
     if ((await readRevision(writer.bucket, repository, name)) !== undefined)
       throw hubError('BadRequest', `${name} is the beginning of a commit id. Choose another name`);
-    const commit = (await readRevision(writer.bucket, repository, revision))?.id;
+    const commit = await readRevision(writer.bucket, repository, wanted);
     if (commit === undefined) throw hubError('RevisionNotFound', `${id} has no revision ${revision}`);
-    return { [lists[kind]]: [...refs, { name, commit }] };
+    if (kind === 'tag' && !hasPrefix(commit)) {
+      // A busy branch moves on meanwhile, and the next attempt must not fill its new head.
+      wanted = commit.id;
+      await fillPrefix(writer, place, commit.id);
+    }
+    return { [lists[kind]]: [...refs, { name, commit: commit.id }] };
   });
 }
 

@@ -3,16 +3,21 @@ import { eachBounded } from '../../../base/async/promises.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import {
   commitKey,
+  folderOf,
   hashMetadata,
+  listKey,
   type RepositoryPlace,
+  repositoryFile,
   repositoryKey,
   revisionPrefix,
+  sharedPrefix,
 } from '../../../contracts/hub/layout.ts';
 import { isQuotaError } from '../../../store/catalog/quotas.ts';
 import type { UploadInfo, VersionInfo } from '../../../store/object/store.ts';
-import { type HubBucket, orMissing } from '../hub-bucket.ts';
-import { objectsBelow, uploadsBelow, versionsBelow } from '../listings.ts';
+import { type HubBucket, orMissing, type Repository } from '../hub-bucket.ts';
+import { objectsBelow, sharedFolders, uploadsBelow, versionsBelow } from '../listings.ts';
 import { changeRepository, namedCommits, type Writer } from './repository.ts';
+import { findUses } from './uses.ts';
 
 /** What a removal needs. Its caller has checked the permissions. */
 export type Cleaner = Pick<Writer, 'bucket' | 'clock' | 'random'>;
@@ -74,8 +79,11 @@ export function forgetCommits(writer: Cleaner, place: RepositoryPlace, ids: Read
   });
 }
 
-/** Removes the discarded commits of a repository, and then the repository itself if it is deleted. */
-export async function finishRemovals(writer: Cleaner, place: RepositoryPlace): Promise<void> {
+/**
+ * Removes the discarded commits of a repository, the shared files that only they have used, and then the repository
+ * itself if it is deleted. With `hasUnmarked`, commits may have been removed without an entry in the list.
+ */
+export async function finishRemovals(writer: Cleaner, place: RepositoryPlace, hasUnmarked = false): Promise<void> {
   const { bucket } = writer;
   const repository = await bucket.readRepository(place);
   if (repository === undefined) return;
@@ -87,6 +95,7 @@ export async function finishRemovals(writer: Cleaner, place: RepositoryPlace): P
     return (await bucket.writeRepository(repository, cancelled)) ? await finishRemovals(writer, place) : undefined;
   }
   const ids = new Set(unlisted.filter((each) => isDeleted || each.isDiscarded === true).map((each) => each.commit));
+  const unfinished = new Set<string>();
   // A mirror may have fetched a discarded commit again.
   for (const id of ids.difference(new Set(namedCommits(repository.document)))) {
     // If another removal has finished first, a move may have brought the same commits back.
@@ -95,7 +104,9 @@ export async function finishRemovals(writer: Cleaner, place: RepositoryPlace): P
     // or objects that the hub has not written.
     const wasFinished = (await versionsBelow(bucket, commitKey(place, id)).next()).done !== true;
     await removeCommit(bucket, place, id, wasFinished ? deleteBelow : purgeHubFiles);
+    if (!wasFinished) unfinished.add(folderOf(id));
   }
+  if (isDeleted || hasUnmarked || ids.size > 0) await removeUnused(bucket, repository, unfinished);
   // With versioning, the delete markers may have filled the quota. A later removal then shortens the list.
   const unlessFull = (error: unknown) => (isQuotaError(error) ? undefined : Promise.reject(error));
   if (!isDeleted) return await forgetCommits(writer, place, ids).catch(unlessFull);
@@ -105,6 +116,31 @@ export async function finishRemovals(writer: Cleaner, place: RepositoryPlace): P
   } catch (error) {
     // Another deletion has finished first, and the name is in use again.
     if (!isCopysetError(error, 'precondition_failed')) throw error;
+  }
+}
+
+/** Removes the shared files and the lists that no commit uses. The folders `unfinished` were never visible. */
+async function removeUnused(bucket: HubBucket, repository: Repository, unfinished: ReadonlySet<string>): Promise<void> {
+  const { store, name, options } = bucket;
+  const { isDeleted = false, movedFrom, changes } = repository.document;
+  // A move may still be bringing this repository up to date, and it copies the files before their commits.
+  const source = changes === undefined && movedFrom !== undefined ? movedFrom.prefix + repositoryFile : undefined;
+  if (source !== undefined && (await orMissing(store.head(name, source, options))) !== undefined) return;
+  // The folders are listed first, so that each belongs to a commit that had begun when the uses were found.
+  const folders = await sharedFolders(bucket, repository);
+  if (folders.size === 0) return;
+  const uses = isDeleted ? undefined : await findUses(bucket, repository);
+  if (!isDeleted && uses === undefined) return;
+  for (const folder of folders.difference(uses?.running ?? new Set())) {
+    // If another removal has finished first, a move may have brought the same folders back.
+    if (isDeleted && (await bucket.readRepository(repository))?.etag !== repository.etag) return;
+    const [prefix, used] = [sharedPrefix(repository, folder), uses?.paths.get(folder)];
+    if (uses?.lists.has(folder) !== true) await deleteBelow(bucket, listKey(repository, folder));
+    const remove = async ({ key }: { readonly key: string }) => {
+      if (used?.has(key.slice(prefix.length)) !== true) await store.delete(name, key, options);
+    };
+    if (used === undefined && unfinished.has(folder)) await purgeHubFiles(bucket, prefix);
+    else await eachBounded(objectsBelow(bucket, prefix), inParallel, remove, options);
   }
 }
 

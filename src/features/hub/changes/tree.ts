@@ -2,8 +2,9 @@
 
 import { type Computation, filtering, mapping } from '../../../base/async/computation.ts';
 import { startHash } from '../../../base/hash/hash.ts';
-import { type HubFile, maxFiles } from '../../../contracts/hub/documents.ts';
+import { type HubFile, type ListEntry, maxFiles } from '../../../contracts/hub/documents.ts';
 import { isFilePath, type RepositoryPlace, revisionPrefix } from '../../../contracts/hub/layout.ts';
+import { overlaying } from '../../../contracts/hub/lists.ts';
 import { maxKeyBytes } from '../../../contracts/s3/names.ts';
 import { hubError } from '../errors.ts';
 
@@ -36,6 +37,12 @@ export function firstFrom(files: readonly HubFile[], path: string): number {
   return low;
 }
 
+/** The list must be sorted by path. */
+export function fileIn(files: readonly HubFile[], path: string): HubFile | undefined {
+  const file = files[firstFrom(files, path)];
+  return file?.path === path ? file : undefined;
+}
+
 function filesBelow(files: readonly HubFile[], folder: string): HubFile[] {
   // The character `0` comes directly after the slash.
   return files.slice(firstFrom(files, `${folder}/`), firstFrom(files, `${folder}0`));
@@ -61,46 +68,56 @@ export class TreeChanges {
     this.#deleted[kind].set(path, ++this.#count);
   }
 
-  /** Returns the new files, sorted by path. Throws if the changes do not fit the parent's files. */
-  *applyTo(parent: readonly HubFile[]): Computation<HubFile[]> {
-    const byPath = new Map<string, HubFile>();
-    yield* mapping(parent, (file) => byPath.set(file.path, file));
-    yield* mapping(this.#added, ([path, { file }]) => byPath.set(path, file));
-    const all = yield* sortingByPath([...byPath.values()]);
+  /** Whether the parent's files and those that were added so far are more than `limit`, before any is deleted. */
+  exceed(parent: readonly HubFile[], limit: number): boolean {
+    if (this.#added.size > limit) return true;
+    return parent.length + [...this.#added.keys()].filter((path) => !fileIn(parent, path)).length > limit;
+  }
+
+  /**
+   * Returns the new files, and the entries that turn the parent's files into them. Both are sorted by path. Throws if
+   * the changes do not fit the parent's files.
+   */
+  *applyTo(parent: readonly HubFile[]): Computation<{ files: HubFile[]; changes: ListEntry[] }> {
+    const added = yield* sortingByPath(yield* mapping(this.#added.values(), ({ file }) => file));
+    const all = yield* overlaying(parent, added);
     const gone = new Set<HubFile>();
     for (const kind of ['file', 'folder'] as const) {
       for (const [path, position] of this.#deleted[kind]) {
-        const found = kind === 'folder' ? filesBelow(all, path) : [byPath.get(path) ?? []].flat();
+        const found = kind === 'folder' ? filesBelow(all, path) : [fileIn(all, path) ?? []].flat();
         // The Python client recognizes this sentence, and adds advice to it.
         if (found.length === 0) throw hubError('EntryNotFound', `A ${kind} with this name doesn't exist: ${path}`);
         yield* mapping(found, (file) => (this.#added.get(file.path)?.position ?? 0) < position && gone.add(file));
         yield;
       }
     }
-    const files = yield* filtering(all, (file) => !gone.has(file));
+    const files = gone.size === 0 ? all : yield* filtering(all, (file) => !gone.has(file));
     yield* checkingTree(files);
-    return files;
+    const deletions = yield* mapping(
+      yield* sortingByPath([...gone]),
+      ({ path }) => ({ path, isDeleted: true }) as const,
+    );
+    return { files, changes: yield* overlaying<ListEntry>(added, deletions) };
   }
 }
 
-/** This is a merge sort, because the built-in sort cannot pause. */
+/** This is a merge sort, because the built-in sort cannot pause. No two files may have the same path. */
 function* sortingByPath(files: HubFile[]): Computation<HubFile[]> {
   yield;
   if (files.length <= 256) return files.sort((left, right) => (left.path < right.path ? -1 : 1));
   const left = yield* sortingByPath(files.slice(0, files.length >> 1));
-  const right = yield* sortingByPath(files.slice(files.length >> 1));
-  let [inLeft, inRight] = [0, 0];
-  return yield* mapping(files, () => {
-    const [one, other] = [left[inLeft], right[inRight]];
-    const isLeftNext = other === undefined || (one !== undefined && one.path < other.path);
-    return (isLeftNext ? left[inLeft++] : right[inRight++]) as HubFile;
-  });
+  return yield* overlaying(left, yield* sortingByPath(files.slice(files.length >> 1)));
 }
 
 function* checkingTree(files: readonly HubFile[]): Computation<void> {
   if (files.length > maxFiles)
     throw hubError('TooLarge', `A revision has at most ${maxFiles} files. Pack small files into archives`);
-  const [both] = yield* filtering(files, ({ path }) => hasFolder(files, path));
+  let next = 0;
+  // If any path begins with this one, the next one does. That test saves nearly all searches.
+  const [both] = yield* filtering(
+    files,
+    ({ path }) => files[++next]?.path.startsWith(path) === true && hasFolder(files, path),
+  );
   if (both !== undefined)
     throw hubError('BadRequest', `${both.path} would be both a file and a folder. Delete one of them in this commit`);
 }

@@ -7,8 +7,7 @@ import type { Computation } from '../../../base/async/computation.ts';
 import { computeInSteps, mapInSteps } from '../../../base/async/steps.ts';
 import { copiesOf } from '../../../base/streams/byte-stages.ts';
 import { MiB } from '../../../base/units.ts';
-import { type Commit, hashOf } from '../../../contracts/hub/documents.ts';
-import { revisionPrefix } from '../../../contracts/hub/layout.ts';
+import { type Commit, fileKey, hashOf } from '../../../contracts/hub/documents.ts';
 import { commit } from '../changes/commit.ts';
 import type { FileChange } from '../changes/file-changes.ts';
 import { reserveCommit } from '../changes/memory.ts';
@@ -17,7 +16,7 @@ import { checkPath } from '../changes/tree.ts';
 import { hubError } from '../errors.ts';
 import { ignoredPaths } from '../git-ignore.ts';
 import { type Repository, readBytes } from '../hub-bucket.ts';
-import { fileAt } from '../lookup.ts';
+import { fileAt, keysToRead } from '../lookup.ts';
 import { requireQuota } from '../quota.ts';
 import { jsonReply } from '../replies.ts';
 import { parseJson, readJson } from '../request-body.ts';
@@ -67,9 +66,10 @@ async function preupload(call: HubCall): Promise<Reply> {
 }
 
 async function storedGitIgnore(call: HubCall, repository: Repository, head: Commit): Promise<string | undefined> {
-  const key = `${revisionPrefix(repository, head.id)}.gitignore`;
   const file = fileAt(head, '.gitignore');
-  if (file === undefined || file.size > maxSmallBytes || !(await call.may('s3:GetObject', key))) return undefined;
+  if (file === undefined || file.size > maxSmallBytes) return undefined;
+  if (!(await call.may('s3:GetObject', ...keysToRead({ repository, commit: head }, file)))) return undefined;
+  const key = fileKey(repository, head, file);
   const reader = await openFile(call, { key, file });
   return reader && (await readBytes(reader.buffers, maxSmallBytes, key)).toString();
 }

@@ -3,13 +3,13 @@
 import { checkReadConditions, isRangeOutdated } from '../../../api/s3/fields/conditions.ts';
 import { emptyReply, type Reply, textReply } from '../../../api/s3/operation.ts';
 import { contentRange, parseRange } from '../../../api/s3/operations/objects.ts';
-import { type HubFile, hashOf, lfsPointer } from '../../../contracts/hub/documents.ts';
-import { hashMetadata, revisionPrefix } from '../../../contracts/hub/layout.ts';
+import { fileKey, type HubFile, hashOf, lfsPointer } from '../../../contracts/hub/documents.ts';
+import { hashMetadata } from '../../../contracts/hub/layout.ts';
 import { resolveRange } from '../../../store/object/info.ts';
 import type { ObjectInfo, ObjectReader, RangeRequest } from '../../../store/object/store.ts';
 import { hubError } from '../errors.ts';
 import { orMissing } from '../hub-bucket.ts';
-import { fileAt, findRevision } from '../lookup.ts';
+import { fileAt, findRevision, keysToRead } from '../lookup.ts';
 import { hadMismatch } from '../mirror/mismatches.ts';
 import type { HubCall, Route } from '../route.ts';
 import { xetHeaders } from '../xet/advertise.ts';
@@ -21,9 +21,8 @@ export async function findFile(call: HubCall) {
   const file = fileAt(commit, path);
   if (file === undefined)
     throw hubError('EntryNotFound', `${repository.id} has no file ${path} in this revision`, { commit: commit.id });
-  const key = revisionPrefix(repository, commit.id) + path;
-  await call.require('s3:GetObject', key);
-  return { repository, commit, file, key };
+  await call.require('s3:GetObject', ...keysToRead({ repository, commit }, file));
+  return { repository, commit, file, key: fileKey(repository, commit, file) };
 }
 
 /** As in Git, the raw content of a large file is its pointer. */

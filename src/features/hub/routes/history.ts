@@ -2,7 +2,7 @@
 
 import type { Reply } from '../../../api/s3/operation.ts';
 import { MiB } from '../../../base/units.ts';
-import type { Commit, RepositoryDocument } from '../../../contracts/hub/documents.ts';
+import type { CommitDocument, RepositoryDocument } from '../../../contracts/hub/documents.ts';
 import { findRepository, findRevision } from '../lookup.ts';
 import { pageReply, pageSize } from '../pages.ts';
 import { jsonReply } from '../replies.ts';
@@ -20,17 +20,17 @@ async function listRefs(call: HubCall): Promise<Reply> {
   return jsonReply({ branches: describe(upstreamBranches, 'heads'), tags: describe(tags, 'tags'), ...unsupported });
 }
 
-/** Each commit lists all its files, so a page of large commits ends early. History ends at a deleted commit. */
+/** A commit may list all its files, so a page of large documents ends early. History ends at a deleted commit. */
 async function listCommits(call: HubCall): Promise<Reply> {
   const { repository, commit: newest } = await findRevision(call);
   const limit = pageSize(call, maxCommits);
   const entries: object[] = [];
-  let commit: Commit | undefined = newest;
+  let commit: CommitDocument | undefined = newest;
   while (commit !== undefined && entries.length < limit) {
-    const { id, title, description = '', author, createdAt, parent }: Commit = commit;
+    const { id, title, description = '', author, createdAt, parent }: CommitDocument = commit;
     entries.push({ id, title, message: description, authors: author ? [{ user: author }] : [], date: createdAt });
     const isFull = call.bucket.documentBytes > maxPageBytes;
-    commit = parent === undefined ? undefined : await call.bucket.readCommit(repository, parent);
+    commit = parent === undefined ? undefined : await call.bucket.readCommitDocument(repository, parent);
     if (isFull) break;
   }
   return pageReply(call, entries, commit && { path: `/api/${repository.type}/${repository.id}/commits/${commit.id}` });

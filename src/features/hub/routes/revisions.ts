@@ -1,12 +1,16 @@
-/** Creates and deletes branches and tags, and drops old commits. */
+/** Creates and deletes branches and tags, fills the prefixes of revisions, and drops old commits. */
 import * as v from 'valibot';
 import type { Reply } from '../../../api/s3/operation.ts';
-import { repositoryKey } from '../../../contracts/hub/layout.ts';
+import { hasPrefix } from '../../../contracts/hub/documents.ts';
+import { repositoryKey, revisionPrefix } from '../../../contracts/hub/layout.ts';
 import { pruneRequestSchema } from '../../../contracts/hub/prune.ts';
+import { edgeOfKey } from '../../../store/access/credentials.ts';
 import { prune, squash } from '../changes/discard.ts';
 import { reserveCommit } from '../changes/memory.ts';
+import { fillPrefix } from '../changes/prefix.ts';
 import { createRef, deleteRef, type Ref } from '../changes/refs.ts';
-import { findRepository } from '../lookup.ts';
+import { namedCommits } from '../changes/repository.ts';
+import { findRepository, findRevision } from '../lookup.ts';
 import { jsonReply } from '../replies.ts';
 import { readJson } from '../request-body.ts';
 import type { HubCall, Route } from '../route.ts';
@@ -31,8 +35,29 @@ async function createBranch(call: HubCall): Promise<Reply> {
 async function createTag(call: HubCall): Promise<Reply> {
   const repository = await findWritable(call);
   const { tag } = await readJson(call, v.object({ tag: v.string() }));
-  await createRef(call, repository, { kind: 'tag', name: tag }, call.params.name ?? '');
-  return jsonReply({});
+  const work = createRef(call, repository, { kind: 'tag', name: tag }, call.params.name ?? '');
+  return await slowJsonReply(
+    call,
+    work.then(() => ({})),
+  );
+}
+
+/**
+ * The copies change nothing that a client sees, so a key that only reads may ask for them. They take space, so it may
+ * do that only for the head of a branch, and strangers and edges may not.
+ */
+async function fillRevision(call: HubCall): Promise<Reply> {
+  const { repository, commit } = await findRevision(call);
+  const reply = { commit: commit.id, prefix: revisionPrefix(repository, commit.id) };
+  if (hasPrefix(commit)) return jsonReply(reply);
+  const { identity } = call;
+  const isReader = identity.kind !== 'anonymous' && edgeOfKey(identity.accessKeyId) === undefined;
+  if (isReader && namedCommits(repository.document).includes(commit.id)) await call.beginChange();
+  else await call.require('s3:PutObject', repositoryKey(repository));
+  return await slowJsonReply(
+    call,
+    fillPrefix(call, repository, commit.id).then(() => reply),
+  );
 }
 
 function deleteOne(kind: Ref['kind']): Route['handle'] {
@@ -70,6 +95,7 @@ export const revisionRoutes: readonly Route[] = [
   { ...remove, name: 'HubDeleteBranch', path: '/api/:type/:id/branch/:name', handle: deleteOne('branch') },
   { ...post, name: 'HubCreateTag', path: '/api/:type/:id/tag/:name', handle: createTag },
   { ...remove, name: 'HubDeleteTag', path: '/api/:type/:id/tag/:name', handle: deleteOne('tag') },
+  { ...post, name: 'HubFillPrefix', path: '/api/:type/:id/fill-prefix/:revision', handle: fillRevision },
   { ...post, name: 'HubSquash', path: '/api/:type/:id/super-squash/:name', handle: squashBranch },
   { ...post, name: 'HubPrune', path: '/api/:type/:id/prune', handle: pruneCommits },
 ];

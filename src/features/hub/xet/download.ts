@@ -16,11 +16,10 @@ import { hex, utf8 } from '../../../base/bytes.ts';
 import { sha256 } from '../../../base/hash/hash.ts';
 import { type PooledBuffer, unpooled } from '../../../base/streams/byte-source.ts';
 import { GiB, KiB } from '../../../base/units.ts';
-import { revisionPrefix } from '../../../contracts/hub/layout.ts';
 import { resolveRange } from '../../../store/object/info.ts';
 import type { BodySource } from '../../../store/object/store.ts';
 import { hubError } from '../errors.ts';
-import { findRevision } from '../lookup.ts';
+import { findRevision, keysToRead } from '../lookup.ts';
 import { jsonReply } from '../replies.ts';
 import type { HubCall, Route } from '../route.ts';
 import { findFile, readFile } from '../routes/download.ts';
@@ -47,11 +46,10 @@ async function findByHash(call: HubCall) {
   const { repository, commit } = await findRevision({ ...call, params });
   const { hash = '' } = call.params;
   const files = await computeInSteps(filtering(commit.files, (file) => file.sha256 === hash));
-  const paths = files.slice(0, 100).map((file) => file.path);
-  let [path] = paths;
+  let path = files[0]?.path;
   if (path === undefined) throw hubError('EntryNotFound', `${repository.id} has no file ${hash} in this revision`);
-  for (const other of paths.slice(1))
-    if (await call.may('s3:GetObject', revisionPrefix(repository, commit.id) + other)) path = other;
+  for (const other of files.slice(1, 100))
+    if (await call.may('s3:GetObject', ...keysToRead({ repository, commit }, other))) path = other.path;
   return { ...(await findFile({ ...call, params: { ...params, path } })), hash };
 }
 

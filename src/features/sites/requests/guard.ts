@@ -147,6 +147,7 @@ export function guardStore(deps: GuardDependencies, store: ObjectStore): Wrapper
     deleteBucket: pair.deleteBucket,
     listBuckets: pair.listBuckets,
     freeQuota: store.freeQuota,
+    formatLevel: store.formatLevel,
   };
 }
 

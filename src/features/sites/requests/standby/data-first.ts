@@ -47,6 +47,7 @@ export function sendDataFirst(
     // These calls write nothing to this store.
     headBucket: store.headBucket,
     freeQuota: store.freeQuota,
+    formatLevel: store.formatLevel,
     listBuckets: store.listBuckets,
     get: store.get,
     head: store.head,

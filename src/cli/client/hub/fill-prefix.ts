@@ -1,0 +1,46 @@
+/** Makes the server fill the prefix of a large revision, for `copyset hub path`. */
+import { systemClock } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { CommandContext } from '../../../clients/terminal/command.ts';
+import { type BucketReader, readCommitDocument, type StoredRepository } from '../../../contracts/hub/browse.ts';
+import { type Commit, hasPrefix } from '../../../contracts/hub/documents.ts';
+import { withHint } from '../../common/report-error.ts';
+import type { Call } from '../options/table.ts';
+import { connectHub, type HubOptionName } from './connect-hub.ts';
+
+const pauseMs = 250;
+const maxWaitMs = 600_000;
+
+type Revision = { readonly reader: BucketReader; readonly repository: StoredRepository; readonly commit: Commit };
+
+/**
+ * Resolves with the filled commit when the site or the edge of `reader` has its prefix. Rejects with `timeout` if that
+ * takes ten minutes longer than at the bucket's home, and with `not_found` if the commit is pruned.
+ */
+export async function fillPrefix(
+  call: Call<HubOptionName>,
+  context: CommandContext,
+  { reader, repository, commit }: Revision,
+): Promise<Commit> {
+  await using hub = await connectHub(call, context);
+  await hub.send('POST', `/api/${repository.type}/${repository.id}/fill-prefix/${commit.id}`).catch(explain);
+  // Changes reach other sites and edges in order, so the mark in the document arrives after all files.
+  for (let waitedMs = 0; waitedMs < maxWaitMs; waitedMs += pauseMs) {
+    const document = await readCommitDocument(reader, repository, commit.id);
+    if (document === undefined)
+      throw new CopysetError('not_found', `commit ${commit.id} has just been pruned or moved`);
+    if (hasPrefix(document)) return { ...document, files: commit.files };
+    await systemClock.sleep(pauseMs);
+  }
+  const problem = new CopysetError('timeout', "the prefix is complete at the bucket's home, but has not arrived here");
+  throw withHint(problem, 'run the command again when `copyset status` shows that this site or edge has caught up');
+}
+
+function explain(error: unknown): never {
+  if (!isCopysetError(error, 'access.denied') && !isCopysetError(error, 'not_serving')) throw error;
+  const need = "a large revision gets its prefix at the bucket's home, when it is tagged or first asked for";
+  throw withHint(
+    error,
+    `${need}; use a tag, or run this command once with a key that may commit, while the home is up`,
+  );
+}

@@ -1,0 +1,72 @@
+/** Asks for the prefix of a large revision in a replica and at an edge. */
+import { expect, test } from 'vitest';
+import { hubEndpoint, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
+import type { AccessKey } from '../../../src/store/access/credentials.ts';
+import { startJoinedSites } from '../../support/joined-sites.ts';
+import { runWithText } from '../../support/run-command.ts';
+import { TestEdge } from '../../support/test-edge.ts';
+import { model } from './read-requests.ts';
+import { keysBelow } from './revisions-over-s3.ts';
+import { lines, manyFiles, Uploader } from './uploader.ts';
+
+function path(endpoint: string, { accessKeyId, secretAccessKey }: AccessKey, name: string) {
+  const environment = {
+    AWS_ENDPOINT_URL: endpoint,
+    AWS_ACCESS_KEY_ID: accessKeyId,
+    AWS_SECRET_ACCESS_KEY: secretAccessKey,
+  };
+  return runWithText(['hub', 'path', name, '--bucket', 'bucket'], environment, false);
+}
+
+test('hub path prints a prefix only when its site or edge has all files', { timeout: 300_000 }, async () => {
+  await using sites = await startJoinedSites(['home', 'replica']);
+  const { home, replica } = sites;
+  await home.client().createBucket({ Bucket: 'bucket' });
+  await home.admin.replicateBucket({ bucket: 'bucket', sites: ['replica'] });
+  const Statement = [{ Effect: 'Allow', Action: ['s3:GetObject', 's3:ListBucket'], Resource: '*' }];
+  const reader = await home.admin.createKey({
+    name: 'reader',
+    policy: JSON.stringify({ Version: '2012-10-17', Statement }),
+  });
+  await using edge = await TestEdge.start(home.admin, 'near', ['bucket']);
+  const hub = new Uploader(hubEndpoint(home.server.endpoint, 'bucket'), home.server.credentials);
+  await hub.create();
+  await hub.commit(manyFiles);
+  const [atReplica, atEdge] = [replica.server.endpoint, edge.status.endpoint];
+  const commit = async (text: string) => {
+    const id = (await hub.commit([lines.file('data/0', text)])).body.commitOid;
+    for (const client of [
+      new Uploader(hubEndpoint(atReplica, 'bucket'), reader),
+      new Uploader(hubEndpoint(atEdge, 'bucket'), edge.grant),
+    ])
+      await expect.poll(async () => (await client.send('GET', 'revision/main')).body.sha, { timeout: 60_000 }).toBe(id);
+    return revisionPrefix(model, id);
+  };
+
+  for (const [endpoint, s3] of [
+    [atReplica, replica.client()],
+    [atEdge, edge.client()],
+  ] as const) {
+    const prefix = await commit(endpoint);
+    expect(await path(endpoint, reader, 'team/model')).toEqual({ code: 0, out: `s3://bucket/${prefix}\n`, err: '' });
+    expect(await keysBelow(s3, prefix)).toHaveLength(manyFiles.length);
+  }
+
+  const tagged = await commit('tagged');
+  expect(await path(atEdge, edge.grant, 'team/model')).toMatchObject({
+    out: '',
+    err: expect.stringContaining('use a tag'),
+  });
+  await hub.send('POST', 'tag/main', { tag: 'v1' });
+  await commit('last');
+  expect(await edge.run('warmup', 's3://bucket/models/team/model/.hub/')).toMatchObject({ code: 0 });
+  await home.stop();
+  expect((await path(atReplica, reader, 'team/model@v1')).out).toBe(`s3://bucket/${tagged}\n`);
+  expect((await path(atEdge, edge.grant, 'team/model@v1')).out).toBe(`s3://bucket/${tagged}\n`);
+  expect(await path(atReplica, reader, 'team/model')).toMatchObject({
+    out: '',
+    err: expect.stringContaining('while the home is up'),
+  });
+  const local = new Uploader(hubEndpoint(atReplica, 'bucket'), reader);
+  expect(await (await local.fetch('/team/model/resolve/main/data/0')).text()).toBe('last');
+});
