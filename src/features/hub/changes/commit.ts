@@ -104,7 +104,7 @@ class Draft {
   readonly #request: CommitRequest;
   readonly #changes = new TreeChanges();
   readonly #digest = startHash('sha256');
-  /** The hash of each file under the prefix, by path. */
+  /** The hash of each file that this commit has stored, by path. */
   readonly #stored = new Map<string, string>();
   /** The large files that the request names. */
   readonly #large = new Set<HubFile>();

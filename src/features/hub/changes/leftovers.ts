@@ -1,8 +1,8 @@
 /**
  * Removes what interrupted uploads, commits, moves and deletions have left in a bucket. Other applications may use the
  * same bucket, so this code touches only folders named `.hub/incoming/`, the commits that a repository lists as
- * unlisted, and the open uploads of a mirror. It also records the namespaces of uploaded repositories in the bucket's
- * list.
+ * unlisted, the shared files that such a repository no longer uses, and the open uploads of a mirror. It also records
+ * the namespaces of uploaded repositories in the bucket's list.
  */
 
 import { throwIfAborted } from '../../../base/async/abort.ts';
