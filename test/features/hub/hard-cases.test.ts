@@ -31,7 +31,7 @@ function pause<Name extends string>(store: Record<Name, (...args: never[]) => un
 test('a prune keeps a new commit that was unfinished when the prune first saw it', async () => {
   await using hub = await startWithModel();
   await hub.commit([lines.file('a', '0')]);
-  const listing = pause(hub.store, 'list', 'team/model/');
+  const listing = pause(hub.store, 'list', 'team/model/"');
   const pruning = hub.send('POST', 'prune', { keep: 2 });
   const resumeListing = await listing;
   const document = pause(hub.store, 'put', '/.hub/commits/');

@@ -168,7 +168,7 @@ test.each(seedsToRun(1, sized({ sample: 3, full: 60 })))('shared files match a m
   if (seed % 2 === 0) await store.changeBucket('bucket', { versioning: 'enabled' });
   const writer = writerOf(store, { maxCopiedFiles: 4 });
   await createRepository(writer, model);
-  const replay = replayWith(seed, 'test/features/hub/large-revisions.test.ts');
+  const replay = replayWith(seed, 'test/features/hub/large-revisions.ci.test.ts');
   const known = (await visibleCommits(store)).commits;
   let files: Files = {};
   const change = (): FileChange => {
