@@ -156,7 +156,7 @@ export class HubBucket {
     await this.#writeJson(commitKey(place, commit.id), json, maxDocumentBytes);
   }
 
-  /** Records that the prefix of a commit is complete. Resolves with false, and writes nothing, if it has no document. */
+  /** Records that the prefix of a commit is complete. Resolves with false if the commit has no document. */
   async markFilled(place: RepositoryPlace, id: string): Promise<boolean> {
     const found = await this.#findCommit(place, id);
     if (found === undefined || found.document.isFilled === true) return found !== undefined;

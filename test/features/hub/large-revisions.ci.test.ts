@@ -20,6 +20,7 @@ import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { quotaUsage, setQuota } from '../../../src/store/catalog/quotas.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { CommandSandbox } from '../../support/command-sandbox.ts';
+import { lifecycleOf, passesOf } from '../../support/lifecycle.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { replayWith, seedsToRun } from '../../support/seeds.ts';
@@ -100,6 +101,10 @@ test('hub path fills the prefix of a head for any reader, and that of another co
   expect((await hub.send('POST', `fill-prefix/${first}`)).status).toBe(200);
   expect((await path(`team/model@${first}`)).out).toContain(first);
   expect((await visibleCommits(store)).commits.get(first)?.['data/9']).toBe('9');
+
+  await hub.commit([lines.file('more', 'changed')]);
+  await store.delete('bucket', `${sharedPrefix(model, folderOf(first))}data/9`);
+  expect(await path('team/model')).toMatchObject({ code: 3, out: '', err: expect.stringContaining('lacks 1 of 502') });
 });
 
 test('a policy for a file or for the prefix of a commit applies to shared files', async () => {
@@ -150,6 +155,15 @@ test.each(['list', 'commit'])('no shared file is removed while the %s of a branc
   expect([status, body.error]).toEqual([500, expect.any(String)]);
   expect(await objectsIn(hub.store, sharedPrefix(model))).toHaveLength(manyFiles.length + 1);
   expect([(await hub.remove()).status, await hub.api.keys()]).toEqual([200, []]);
+});
+
+test('a lifecycle rule spares shared files and their lists', async () => {
+  await using hub = await startWithManyFiles();
+  const keys = await hub.api.keys();
+  await hub.upload('never committed');
+  await hub.store.changeBucket('bucket', { lifecycle: lifecycleOf({ expireAtMs: 0 }) });
+  await passesOf(hub.api.storage.context).round();
+  expect(await hub.api.keys()).toEqual(keys);
 });
 
 test('a shared file that was replaced over S3 is neither served nor copied', async () => {

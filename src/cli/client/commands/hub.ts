@@ -60,13 +60,9 @@ const path = defineCommand({
     const bucket = parseBucket(call.options.repositoryBucket);
     using client = await connectS3(call, context);
     const reader = readerOf(client, bucket);
-    const found = await requireRevision(reader, call.args[0] ?? '');
-    const { repository } = found;
-    const commit = hasPrefix(found.commit)
-      ? found.commit
-      : await (await import('../hub/fill-prefix.ts')).fillPrefix(call, context, { reader, ...found });
+    const { repository, commit } = await requireRevision(reader, call.args[0] ?? '');
     const { missing, isDamaged } = await presenceOf(reader, repository, commit);
-    const lack = `the prefix lacks ${missing?.length} of ${counted(commit.files.length, 'file')}`;
+    const lack = `the ${hasPrefix(commit) ? 'prefix' : 'bucket'} lacks ${missing?.length} of ${counted(commit.files.length, 'file')}`;
     if (isDamaged) {
       context.output.note(`${lack}; they were deleted or replaced over S3. Restore them, or upload a new commit`);
       return exitCodes.notMet;
@@ -75,6 +71,8 @@ const path = defineCommand({
       const pull = `${cmd`copyset hub pull ${printName(repository)}@${commit.id} --bucket ${bucket}`} fetches them`;
       context.output.note(`warning: ${lack}; ${pull}`);
     }
+    if (!hasPrefix(commit))
+      await (await import('../hub/fill-prefix.ts')).fillPrefix(call, context, { reader, repository, commit });
     const prefix = printS3Location({ bucket, key: revisionPrefix(repository, commit.id) });
     printForShell(prefix, { prefix, commit: commit.id, missingFiles: missing?.length }, call, context);
     return exitCodes.ok;

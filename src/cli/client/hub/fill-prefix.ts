@@ -14,14 +14,14 @@ const maxWaitMs = 600_000;
 type Revision = { readonly reader: BucketReader; readonly repository: StoredRepository; readonly commit: Commit };
 
 /**
- * Resolves with the filled commit when the site or the edge of `reader` has its prefix. Rejects with `timeout` if that
+ * Resolves when the site or the edge of `reader` has its prefix. Rejects with `timeout` if that
  * takes ten minutes longer than at the bucket's home, and with `not_found` if the commit is pruned.
  */
 export async function fillPrefix(
   call: Call<HubOptionName>,
   context: CommandContext,
   { reader, repository, commit }: Revision,
-): Promise<Commit> {
+): Promise<void> {
   await using hub = await connectHub(call, context);
   await hub.send('POST', `/api/${repository.type}/${repository.id}/fill-prefix/${commit.id}`).catch(explain);
   // Changes reach other sites and edges in order, so the mark in the document arrives after all files.
@@ -29,7 +29,7 @@ export async function fillPrefix(
     const document = await readCommitDocument(reader, repository, commit.id);
     if (document === undefined)
       throw new CopysetError('not_found', `commit ${commit.id} has just been pruned or moved`);
-    if (hasPrefix(document)) return { ...document, files: commit.files };
+    if (hasPrefix(document)) return;
     await systemClock.sleep(pauseMs);
   }
   const problem = new CopysetError('timeout', "the prefix is complete at the bucket's home, but has not arrived here");
