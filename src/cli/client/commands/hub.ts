@@ -62,7 +62,8 @@ const path = defineCommand({
     const reader = readerOf(client, bucket);
     const { repository, commit } = await requireRevision(reader, call.args[0] ?? '');
     const { missing, isDamaged } = await presenceOf(reader, repository, commit);
-    const lack = `the ${hasPrefix(commit) ? 'prefix' : 'bucket'} lacks ${missing?.length} of ${counted(commit.files.length, 'file')}`;
+    const holder = hasPrefix(commit) ? 'prefix' : 'bucket';
+    const lack = `the ${holder} lacks ${missing?.length} of ${counted(commit.files.length, 'file')}`;
     if (isDamaged) {
       context.output.note(`${lack}; they were deleted or replaced over S3. Restore them, or upload a new commit`);
       return exitCodes.notMet;
