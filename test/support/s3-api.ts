@@ -153,6 +153,8 @@ export type TestS3ApiOptions = Pick<
   readonly isFormatted?: boolean;
   /** The memory budget for bodies. */
   readonly memory?: MemoryOptions;
+  /** Puts something between the S3 API and the store. */
+  readonly reach?: (services: MemoryStorage['services']) => MemoryStorage['services'];
 };
 
 type MemoryOptions = Pick<
@@ -164,7 +166,7 @@ export type StartS3Api = (options?: TestS3ApiOptions) => Promise<TestS3Api>;
 
 /** Starts an S3 API with an empty bucket named `bucket`. */
 export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<TestS3Api> {
-  const { port = 0, kv, openVolume, isFormatted = false, memory = {}, limitClock, ...more } = options;
+  const { port = 0, kv, openVolume, isFormatted = false, memory = {}, limitClock, reach, ...more } = options;
   const { clock = systemClock, ...rest } = more;
   const storage = await startMemoryStorage({
     volumes: 4,
@@ -177,7 +179,7 @@ export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<Te
   await storage.store.createBucket('bucket', { set: { blockBytes: 2 ** 20 } });
   const records: RequestRecord[] = [];
   const deps = {
-    services: storage.services,
+    services: reach?.(storage.services) ?? storage.services,
     clock,
     log: (record: RequestRecord) => void records.push(record),
     waiting: () => storage.context.memory.waiting,

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { elementTexts, errorCode, startTestS3Api, type TestS3Api } from '../../../../test/support/s3-api.ts';
 
 let s3Api: TestS3Api;
@@ -10,25 +10,6 @@ const enabled = ['x-amz-checksum-mode', 'ENABLED'] as const;
 beforeAll(async () => {
   s3Api = await startTestS3Api();
   await s3Api.put('/bucket/digits', '123456789', [crc32]);
-});
-
-test('a reader is closed if its bytes are not sent', async () => {
-  const close = vi.fn(async () => ({ done: true, value: undefined }) as const);
-  const { store } = s3Api.storage;
-  const buffers = { [Symbol.asyncIterator]: () => ({ next: close, return: close }) };
-  const info = await store.head('bucket', 'digits');
-  using _ = vi.spyOn(store, 'get').mockResolvedValue({
-    info,
-    range: { from: 0, to: info.bytes },
-    buffers,
-    pieces: () => buffers,
-    whole: () => undefined,
-  });
-  const etag = (await s3Api.head('/bucket/digits')).headers.get('etag') ?? '';
-  expect((await s3Api.get('/bucket/digits', [['if-none-match', etag]])).status).toBe(304);
-  expect(close).toHaveBeenCalledTimes(1);
-  expect((await s3Api.get('/bucket/digits', [['if-match', '"other"']])).status).toBe(412);
-  expect(close).toHaveBeenCalledTimes(2);
 });
 
 afterAll(async () => {
