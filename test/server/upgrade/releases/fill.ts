@@ -7,7 +7,7 @@ import type { S3Client } from '../../../support/client.ts';
 import { until } from '../../../support/until.ts';
 import { patternOf } from '../small-store.ts';
 import type { Deployment, Key } from './deployment.ts';
-import { isBefore } from './releases.ts';
+import { hasDataSets, isBefore } from './releases.ts';
 import { addPart, ask, begin, type Credentials, complete, digestOf, send, type Upload } from './requests.ts';
 
 /** What the clients of a store remember. */
@@ -248,6 +248,21 @@ const erasure: Step = async (all, client) => {
   await client.put('coded', 'small', bytesOf(22, 1_000));
 };
 
+/** The repository has so many files that its commits store only their changes. */
+const dataSets: Step = async (all, client, kept) => {
+  await all.run('a', 'bucket', 'fork', 's3://plain/public/', 'frozen', '--read-only');
+  await client.put('runs', 'trained/step-1/weights', bytesOf(23, 99));
+  const provenance = ['--data', 's3://frozen', '--note', 'loss=1.93'];
+  await all.run('a', 'checkpoint', 'commit', 's3://runs/trained/step-1/', '--step', '1', ...provenance);
+  await client.createBucket('samples');
+  const target = { hubUrl: `${all.endpoint('a')}/_hf/samples`, accessToken: kept.hubToken ?? '', repo };
+  const upload = (paths: readonly string[]) =>
+    uploadFiles({ ...target, useXet: false, files: paths.map((path) => ({ path, content: new Blob(['sample']) })) });
+  await createRepo(target);
+  await upload(Array.from({ length: 501 }, (_, at) => `many/${at}`));
+  await upload(['later']);
+};
+
 /** Writes everything but the large objects. */
 export async function fill(all: Deployment): Promise<Kept> {
   const kept: Kept = { keys: {}, uploads: [] };
@@ -256,6 +271,7 @@ export async function fill(all: Deployment): Promise<Kept> {
   const optional = { keys, quotas, objectLock, encryption, hub, checkpoints, targets, events, erasure };
   for (const ability of Object.keys(optional) as (keyof typeof optional)[])
     if (all.has(ability)) await optional[ability](all, client, kept);
+  if (hasDataSets(all.release)) await dataSets(all, client, kept);
   return kept;
 }
 

@@ -47,6 +47,11 @@ export function has(release: string, ability: Ability): boolean {
   return !isBefore(release, first) && (end === undefined || isBefore(release, end));
 }
 
+/** Whether the commit is newer than all releases in the list, and therefore has format level 15. */
+export function hasDataSets(release: string): boolean {
+  return releases.every((each) => each !== release);
+}
+
 /** Returns the reason why the program of a release cannot be run, if there is one. */
 export function whyNoProgram(release: string): string | undefined {
   return process.env.PREPARED_RELEASES === undefined ? whyNoCommit(release) : undefined;

@@ -170,15 +170,24 @@ async function lookAtHub(viewer: Viewer): Promise<void> {
     await viewer.look({ line: `GET /_hf/hub/${path}`, as: 'hub' });
 }
 
+async function lookAtDataSets(viewer: Viewer): Promise<void> {
+  for (const path of [`api/models/${repo}/tree/main`, `${repo}/resolve/main/many/7`, `${repo}/resolve/main/later`])
+    await viewer.look({ line: `GET /_hf/samples/${path}`, as: 'hub' });
+  await viewer.look({ line: 'DELETE /frozen/public/file' });
+  await viewer.look({ command: ['checkpoint', 'ls', 's3://runs/trained/'] });
+}
+
 /** Asks a server everything that its release can answer. */
 export async function takeView(all: Deployment, member: Member, kept: Kept): Promise<View> {
   const viewer = new Viewer(all, member, kept);
   const buckets = entriesOf(await viewer.look({ line: 'GET /' }), 'Name').map(([, name]) => name);
-  for (const bucket of buckets) await lookAtBucket(viewer, all, bucket);
+  // That bucket has too many objects to look at each.
+  for (const bucket of buckets) if (bucket !== 'samples') await lookAtBucket(viewer, all, bucket);
   for (const as of ['stranger', ...Object.keys(kept.keys)]) await lookAtAccess(viewer, as);
   const fields = { origin: 'https://example.com', 'access-control-request-method': 'GET' };
   await viewer.look({ line: 'OPTIONS /plain/small', as: 'stranger', fields });
   if (buckets.includes('hub')) await lookAtHub(viewer);
+  if (buckets.includes('samples')) await lookAtDataSets(viewer);
   const commands = [
     ['bucket', 'ls'],
     all.has('keys') && ['key', 'ls'],
