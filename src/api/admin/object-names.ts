@@ -122,7 +122,12 @@ export async function rightsIn(bucket: string, viewer: Viewer, options: CallOpti
   return {
     mayCreate: () => ask({ action: 's3:CreateBucket', resource: { bucket } }),
     mayList: (prefix) => ask({ action: 's3:ListBucket', resource: { bucket }, prefix }),
-    mayRead: ({ key, tags }) => ask({ action: 's3:GetObject', resource: { bucket, key }, tags }),
+    lacksToCopy: ({ key, tags }) => {
+      // As in CopyObject, a copy must not reveal tags to a key that may not read them.
+      const actions: Action[] = ['s3:GetObject'];
+      if (Object.keys(tags ?? {}).length > 0) actions.push('s3:GetObjectTagging');
+      return actions.find((action) => !ask({ action, resource: { bucket, key }, tags }));
+    },
   };
 }
 

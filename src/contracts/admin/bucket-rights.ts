@@ -5,7 +5,11 @@ import type { CallOptions } from '../../base/async/abort.ts';
 export type BucketRights = {
   mayCreate(): boolean;
   mayList(prefix: string): boolean;
-  mayRead(object: { readonly key: string; readonly tags?: Readonly<Record<string, string>> | undefined }): boolean;
+  /** Returns a permission that is missing to read the object with its tags, if there is one. */
+  lacksToCopy(object: {
+    readonly key: string;
+    readonly tags?: Readonly<Record<string, string>> | undefined;
+  }): string | undefined;
 };
 
 /** The bucket need not exist. */

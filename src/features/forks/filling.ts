@@ -147,9 +147,10 @@ export class Filling {
         // The versions of a key are sorted newest first.
         const isCurrent = version.key !== lastKey && !version.isDeleteMarker;
         lastKey = version.key;
-        if (!isCurrent) dropped.push({ key });
-        else if (rights?.mayRead(version) === false) throw unreadable(source.name, version.key);
-        else classes.add(version.classId);
+        const lacking = isCurrent ? rights?.lacksToCopy(version) : undefined;
+        if (lacking !== undefined) throw unreadable(lacking, source.name, version.key);
+        if (isCurrent) classes.add(version.classId);
+        else dropped.push({ key });
       }
       await this.#apply(dropped);
       await this.#renewIfDue();
@@ -224,8 +225,8 @@ export class Filling {
   }
 }
 
-function unreadable(bucket: string, key: string): CopysetError {
-  const problem = 'A fork is a copy, so this key needs s3:GetObject for every object, and lacks it for';
+function unreadable(permission: string, bucket: string, key: string): CopysetError {
+  const problem = `A fork is a copy, so this key must be allowed to read every object. It lacks ${permission} for`;
   return new CopysetError('access.denied', `${problem} s3://${bucket}/${key}`);
 }
 

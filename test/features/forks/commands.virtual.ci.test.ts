@@ -162,8 +162,10 @@ test('a key forks only what it could copy', async () => {
     's3:GetObject',
   );
   expect(await forkWith('labels/', ...both, deny('s3:GetObject', '*', secret))).toContain('s3:GetObject');
+  const noTags = deny('s3:GetObjectTagging', 'arn:aws:s3:::data/*');
+  expect(await forkWith('labels/', ...both, noTags)).toContain('s3:GetObjectTagging');
   expect((await site.admin.listBuckets({})).map(({ name }) => name)).toEqual(['data']);
-  expect(await forkWith('train/', ...both, deny('s3:GetObject', '*', secret))).toBe('done');
+  expect(await forkWith('train/', ...both, deny('s3:GetObject', '*', secret), noTags)).toBe('done');
   expect(await contentOf(s3, 'fork')).toEqual(content);
 });
 
