@@ -11,12 +11,13 @@ import { counted } from '../../base/text/counted.ts';
 import { KiB } from '../../base/units.ts';
 import type { CallerOptions } from '../../contracts/admin/bucket-rights.ts';
 import { type ForkService, isRemovedWhole } from '../../contracts/admin/fork-service.ts';
-import { changeBucket, findBucket } from '../../store/catalog/buckets.ts';
+import { findBucket } from '../../store/catalog/buckets.ts';
 import { forkCursorName } from '../../store/catalog/forks.ts';
 import { planVersions, removing } from '../../store/catalog/plan-versions.ts';
 import { removeCursor } from '../../store/catalog/positions.ts';
 import {
   type BucketRecord,
+  bucketCodec,
   type Fork,
   isFork,
   isPartialFork,
@@ -24,7 +25,7 @@ import {
 } from '../../store/catalog/records/bucket.ts';
 import { type VersionRecord, versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
 import { isReplicated, requireHome } from '../../store/catalog/replicated.ts';
-import { type Stored, scanPages, unchanged } from '../../store/catalog/stored.ts';
+import { type Stored, scanPages, transact, unchanged } from '../../store/catalog/stored.ts';
 import { changeQuota } from '../../store/maintenance/pending-quotas.ts';
 import { batchesOf } from './batches.ts';
 import type { ForkDependencies } from './dependencies.ts';
@@ -48,11 +49,9 @@ export async function* removeFork(
     });
   await sites.requireDeletable(bucket, call);
   if (force !== true && !isPartialFork(bucket)) await refuseIfUsed(deps, bucket, options);
-  const id = jobs.start({ kind: 'fork-removal', bucket: name, unit: 'records' }, async (job) => {
-    const own = { signal: job.signal };
-    await changeBucket(context.kv, name, madePartial, { ...own, bucketIds: new Map([[name, bucket.id]]) });
-    await discardFork(deps, bucket, { ...own, onRemoved: (versions) => job.advance(versions) });
-  });
+  const id = jobs.start({ kind: 'fork-removal', bucket: name, unit: 'records' }, (job) =>
+    removeWhole(deps, bucket, { signal: job.signal, onRemoved: (versions) => job.advance(versions) }),
+  );
   yield* jobs.follow(id, call);
 }
 
@@ -75,14 +74,28 @@ function madePartial(bucket: BucketRecord): BucketRecord {
   return { ...bucket, fork: bucket.fork && { ...bucket.fork, atMs: undefined }, settingsCount };
 }
 
+type Storage = Pick<ForkDependencies, 'context' | 'jobs' | 'store'>;
 type Discarding = CallOptions & { readonly onRemoved?: ((versions: number) => void) | undefined };
+
+/** Removes a fork in any state. Nothing else deletes the objects of a read-only one, so a full catalog must allow it. */
+export async function removeWhole(deps: Storage, fork: Fork, options: Discarding): Promise<void> {
+  const { kv } = deps.context;
+  const call = { signal: options.signal, bucketIds: new Map([[fork.name, fork.id]]) };
+  const attempt = async () => {
+    const stored = await findBucket(kv, fork.name, call);
+    const put = [{ key: stored.key, value: bucketCodec.encode(madePartial(stored.record)) }];
+    return { commit: { expect: [unchanged(stored)], put, isEssential: true }, value: undefined };
+  };
+  await transact(kv, attempt, call);
+  await discardFork(deps, fork, options);
+}
 
 /**
  * Stops the filling of a fork, and removes the fork if it is partial. It does nothing to a fork that was finished
  * first, or to another bucket that has taken the name. Several nodes may run it at once.
  */
 export async function discardFork(
-  deps: ForkDependencies,
+  deps: Storage,
   { name, fork }: Fork,
   { onRemoved, ...call }: Discarding,
 ): Promise<void> {
@@ -102,14 +115,16 @@ export async function discardFork(
 
 /** Resolves with false if the bucket or one of its versions has changed meanwhile. */
 async function removeVersions(
-  { context: { kv, stamps } }: ForkDependencies,
+  { context: { kv, stamps } }: Storage,
   bucket: Stored<BucketRecord>,
   { onRemoved, ...call }: Discarding,
 ): Promise<boolean> {
   const remove = async (versions: readonly Stored<VersionRecord>[]) => {
     const request = { cause: 'forkRemoval', changes: versions.map(removing), stamps } as const;
     const plan = await planVersions(kv, bucket.record, request, call);
-    const { committed } = await kv.commit({ ...plan, expect: [unchanged(bucket), ...plan.expect] }, call);
+    // The tombstones of a batch can exceed what a full catalog accepts, but they replace larger records.
+    const commit = { ...plan, expect: [unchanged(bucket), ...plan.expect], isEssential: true };
+    const { committed } = await kv.commit(commit, call);
     if (committed) onRemoved?.(versions.length);
     return committed;
   };

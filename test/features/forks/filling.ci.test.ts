@@ -1,16 +1,23 @@
 /** Fills forks in tiny pages, and lets writers and the real collector run before each call of the catalog. */
 import { expect, test } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
+import { CopysetError } from '../../../src/base/errors.ts';
 import { Jobs } from '../../../src/base/jobs/jobs.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import { Filling } from '../../../src/features/forks/filling.ts';
+import { removeWhole } from '../../../src/features/forks/remove.ts';
 import { newFork } from '../../../src/features/forks/source.ts';
 import { addBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
 import { forkCursorName } from '../../../src/store/catalog/forks.ts';
 import { openCursor, removeCursor } from '../../../src/store/catalog/positions.ts';
+import { setQuota } from '../../../src/store/catalog/quotas.ts';
+import type { Fork } from '../../../src/store/catalog/records/bucket.ts';
+import { defaultJournalLimits } from '../../../src/store/kv/journal/options.ts';
 import { type Kv, withCommit } from '../../../src/store/kv/kv.ts';
+import { isAcceptedWhenFull } from '../../../src/store/kv/limits.ts';
+import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
-import { type MemoryStorage, startMemoryStorage } from '../../support/memory-storage.ts';
+import { type MemoryStorage, type MemoryStorageOptions, startMemoryStorage } from '../../support/memory-storage.ts';
 import { listBlocks, noHeaders } from '../../support/replicated-blocks.ts';
 import { seedsToRun } from '../../support/seeds.ts';
 
@@ -27,10 +34,15 @@ async function collect({ collector }: MemoryStorage) {
   for (let pass = 0; pass < 3; pass++) await collector.collect({ isSpaceNeeded: () => true });
 }
 
-async function start(seed: number) {
+async function start(seed: number, options: Pick<MemoryStorageOptions, 'kv'> = {}) {
   let nowMs = systemClock.wallMs();
   // The collector spares the blocks of the current millisecond.
-  const storage = await startMemoryStorage({ volumes: 3, seed, clock: { ...systemClock, wallMs: () => ++nowMs } });
+  const storage = await startMemoryStorage({
+    ...options,
+    volumes: 3,
+    seed,
+    clock: { ...systemClock, wallMs: () => ++nowMs },
+  });
   await storage.store.createBucket('data');
   let count = 0;
   const write = (key: string) =>
@@ -41,7 +53,7 @@ async function start(seed: number) {
 async function fork(storage: MemoryStorage, before: (forkCursor: string) => Promise<void>) {
   const { context } = storage;
   const { record: source } = await findBucket(context.kv, 'data');
-  const record = newFork(context, source, { bucket: 'data', prefix: 'train/', name: 'fork' });
+  const record = newFork(context, source, { bucket: 'data', prefix: 'train/', name: 'fork', isReadOnly: true });
   const cursor = forkCursorName(record.fork);
   const from = (await context.kv.status()).revision;
   await openCursor(context.kv, cursor, { from });
@@ -104,4 +116,23 @@ test('a job fails if the change log was trimmed beyond its cursor', async () => 
   for (const key of keys) await write(key);
   const trim = async () => storage.kv.trim((await storage.kv.status()).revision - 2);
   await expect(fork(storage, () => write('train/0').then(trim))).rejects.toThrow('has dropped changes');
+});
+
+test.each([undefined, 100_000])('a full catalog allows the removal of a read-only fork (quota %s)', async (quota) => {
+  const database = new MemoryKv({ random: seededRandom(1) });
+  let isFull = false;
+  const kv = withCommit(database, async (commit, options) => {
+    if (isFull && !isAcceptedWhenFull(commit, defaultJournalLimits.fullPutBytes))
+      throw new CopysetError('disk.full', 'only deletes are accepted');
+    return await database.commit(commit, options);
+  });
+  const { storage, write } = await start(1, { kv });
+  const { context, store } = storage;
+  for (const key of keys) await write(key);
+  await fork(storage, async () => undefined);
+  await setQuota(context.kv, 'fork', quota, { clock: context.clock });
+  isFull = true;
+  const { record } = await findBucket(context.kv, 'fork');
+  await removeWhole({ context, store, jobs: new Jobs(context.clock) }, record as Fork, {});
+  expect((await store.listBuckets()).map(({ name }) => name)).toEqual(['data']);
 });
