@@ -85,7 +85,11 @@ async function fill(deps: ForkDependencies, { fork, ...task }: Task, job: JobCon
     if (record.fork?.id !== fork.fork.id)
       throw new CopysetError('conflict', `Another command has replaced bucket ${fork.name}`);
     const added = { ...stored, record: { ...record, fork: record.fork } };
-    return await new Filling(deps.context, { ...task, fork: added, from }, job).run();
+    return await new Filling(
+      deps.context,
+      { ...task, fork: added, from, catalogShares: deps.catalogShares },
+      job,
+    ).run();
   } catch (error) {
     // The coordinator removes whatever this leaves.
     await discardFork(deps, fork, call).catch(throwIfBug);

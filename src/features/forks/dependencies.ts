@@ -18,6 +18,8 @@ export type ForkDependencies = {
   /** It must have the guards that the S3 API has. */
   readonly store: Pick<ObjectStore, 'changeBucket' | 'deleteBucket'>;
   readonly sites: Sites;
+  /** Undefined unless the catalog is in etcd. */
+  readonly catalogShares: { readonly isScarce: boolean } | undefined;
   /** Resolves with the URLs of the checkpoints in this site that name the fork with this id as their data. */
   readonly findCheckpoints: (forkId: string, options: CallOptions) => Promise<readonly string[]>;
 };

@@ -30,6 +30,7 @@ import { type RetriedKv, withRetriedReads } from '../../store/kv/retried-reads.t
 import { changesAfter, lostChanges } from '../../store/object/collect/follow-log.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { batchesOf } from './batches.ts';
+import type { ForkDependencies } from './dependencies.ts';
 import { findSource } from './source.ts';
 
 /** The job writes its cursor this often, which also shows that it is alive. */
@@ -45,6 +46,7 @@ export type FillTask = {
   readonly from: Revision;
   /** Undefined if the fork's maker may read everything. */
   readonly rights: BucketRights | undefined;
+  readonly catalogShares: ForkDependencies['catalogShares'];
 };
 
 export class Filling {
@@ -102,6 +104,8 @@ export class Filling {
     let atMs = 0;
     // No replay may run between the read of a page and its commit, which could then bring back a deleted version.
     for await (const page of scanPages(this.#kv, this.#sourceRange, this.#call)) {
+      // A full catalog refuses the writes to all buckets, so a fork gives up before that.
+      if (this.#task.catalogShares?.isScarce === true) throw nearlyFull();
       await this.#apply(page);
       this.#job.advance(page.length);
       atMs = this.#context.stamps.nowMs();
@@ -223,6 +227,11 @@ export class Filling {
     }
     throw new CopysetError('conflict', `Bucket ${fork.record.name} was changed or removed while it was being filled`);
   }
+}
+
+function nearlyFull(): CopysetError {
+  const advice = 'Remove older forks, or move the catalog to PostgreSQL with `copyset catalog migrate`';
+  return new CopysetError('precondition_failed', `The fork does not fit, because etcd is nearly full. ${advice}`);
 }
 
 function unreadable(permission: string, bucket: string, key: string): CopysetError {

@@ -18,9 +18,9 @@ const abandonedAfterMs = 60_000;
 
 export function startForks(
   { storage, jobs, runner, stack }: Pick<Host, 'storage' | 'jobs' | 'runner' | 'stack'>,
-  others: Omit<ForkDependencies, 'context' | 'jobs'>,
+  others: Omit<ForkDependencies, 'context' | 'jobs' | 'catalogShares'>,
 ): Feature<ForkService> {
-  const deps = { ...others, context: storage.context, jobs };
+  const deps = { ...others, context: storage.context, catalogShares: storage.catalogShares, jobs };
   const keeper = new ForkKeeper(deps);
   const rules: JobRules = {
     on: 'coordinator',

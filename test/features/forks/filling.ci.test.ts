@@ -16,6 +16,7 @@ import { defaultJournalLimits } from '../../../src/store/kv/journal/options.ts';
 import { type Kv, withCommit } from '../../../src/store/kv/kv.ts';
 import { isAcceptedWhenFull } from '../../../src/store/kv/limits.ts';
 import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
+import { CatalogShares } from '../../../src/store/object/limits/catalog-shares.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
 import { type MemoryStorage, type MemoryStorageOptions, startMemoryStorage } from '../../support/memory-storage.ts';
 import { listBlocks, noHeaders } from '../../support/replicated-blocks.ts';
@@ -50,7 +51,11 @@ async function start(seed: number, options: Pick<MemoryStorageOptions, 'kv'> = {
   return { storage, write };
 }
 
-async function fork(storage: MemoryStorage, before: (forkCursor: string) => Promise<void>) {
+async function fork(
+  storage: MemoryStorage,
+  before: (forkCursor: string) => Promise<void>,
+  catalogShares?: CatalogShares,
+) {
   const { context } = storage;
   const { record: source } = await findBucket(context.kv, 'data');
   const record = newFork(context, source, { bucket: 'data', prefix: 'train/', name: 'fork', isReadOnly: true });
@@ -64,7 +69,13 @@ async function fork(storage: MemoryStorage, before: (forkCursor: string) => Prom
     range: (query) => interrupted(() => context.kv.range({ ...query, limit: 4 })),
     changes: (after, limit) => interrupted(() => context.kv.changes(after, Math.min(limit, 200))),
   };
-  const task = { source, fork: { ...(await findBucket(context.kv, 'fork')), record }, from, rights: undefined };
+  const task = {
+    source,
+    fork: { ...(await findBucket(context.kv, 'fork')), record },
+    from,
+    rights: undefined,
+    catalogShares,
+  };
   const jobs = new Jobs(context.clock);
   const run = jobs.start({ kind: 'fork', unit: 'records' }, async (job) => {
     await new Filling({ ...context, kv }, task, job).run();
@@ -135,4 +146,12 @@ test.each([undefined, 100_000])('a full catalog allows the removal of a read-onl
   const { record } = await findBucket(context.kv, 'fork');
   await removeWhole({ context, store, jobs: new Jobs(context.clock) }, record as Fork, {});
   expect((await store.listBuckets()).map(({ name }) => name)).toEqual(['data']);
+});
+
+test('a job leaves the last space of etcd to the clients', async () => {
+  const { storage, write } = await start(1);
+  for (const key of keys) await write(key);
+  let calls = 0;
+  const shares = new CatalogShares(() => (calls > 6 ? 1_000_000 : undefined), systemClock);
+  await expect(fork(storage, async () => void calls++, shares)).rejects.toThrow('etcd is nearly full');
 });

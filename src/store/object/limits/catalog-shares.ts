@@ -48,6 +48,11 @@ export class CatalogShares {
     this.#clock = clock;
   }
 
+  /** Whether the catalog is nearly full, but still accepts writes. */
+  get isScarce(): boolean {
+    return this.#scarceBytes() !== undefined;
+  }
+
   /** Wraps the catalog for the requests of clients. */
   guard(kv: Kv): Kv {
     return withCommit(kv, (commit, options) => {
