@@ -46,6 +46,7 @@ export async function* forkBucket(
   if ((await rightsIn?.(name, call))?.mayCreate() === false) throw denied(`s3:CreateBucket for ${name}`);
   await requireEnabledLevel(kv, dataSetsLevel, 'A fork', call);
   const source = await findSource(kv, bucket, call);
+  await deps.sites.awaitWriters(source, call);
   if (await isEmptyRange(kv, versionsIn(source.id, prefix), call)) throw noObjects(bucket, prefix);
   const fork = newFork(context, source, request);
   const earlier = await findEarlierAttempt(kv, fork, call);

@@ -8,6 +8,7 @@ import type { ObjectStore } from '../../store/object/store.ts';
 /** The calls of `Replication` in features/sites, which documents them. */
 type Sites = {
   addBucket(bucket: BucketRecord, options: CallOptions & { readonly staysHere: true }): Promise<void>;
+  awaitWriters(bucket: BucketRecord, options: CallOptions): Promise<void>;
   replicateFork(bucket: BucketRecord, options: CallOptions): Promise<void>;
   requireDeletable(bucket: BucketRecord, options: CallOptions): Promise<void>;
 };

@@ -79,7 +79,7 @@ import { serveCopies } from './roles/copies.ts';
 import { serveDeletions } from './roles/delete-bucket.ts';
 import { servePresence } from './roles/enable-object-lock.ts';
 import { followGroup, lossesWithout } from './roles/follow-group.ts';
-import { replicateFork } from './roles/fork-sites.ts';
+import { awaitWriters, replicateFork } from './roles/fork-sites.ts';
 import { servePreviews } from './roles/lost-in-move.ts';
 import { serveMoves } from './roles/move-home.ts';
 import { serveAnnouncements } from './roles/names/confirm-bucket.ts';
@@ -385,6 +385,7 @@ export function startReplication(options: ReplicationDependencies): Replication 
     addBucket: async (bucket, { staysHere, ...call } = {}) => {
       await createBucket(deps, { bucket, staysHere }, call);
     },
+    awaitWriters: (bucket, call) => awaitWriters(deps, bucket, call),
     replicateFork: (bucket, call) => replicateFork(deps, bucket, call),
     requireDeletable: (bucket, call) => requireDeletable(deps, bucket, call),
     whyUnprotected: (bucket, call = {}) => whyUnprotected(deps, bucket, call),

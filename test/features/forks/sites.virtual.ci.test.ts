@@ -63,6 +63,22 @@ test('a fork that is made while a site is down gets that site when it returns', 
   await untilInSync(sites, 'frozen');
 });
 
+test('a fork of a multi-primary bucket has the writes of every site, or is refused', async () => {
+  await using network = new VirtualNetwork();
+  const { sites, east, west } = await startTwoSites(network);
+  await command(sites[0], 'bucket', 'replicate', 'data', '--multi-primary');
+  await untilInSync(sites, 'data');
+  await east.machine.killPrograms();
+  await west.client.put('data', 'train/b', sample);
+  await west.machine.killPrograms();
+  await east.start();
+  await expect(command(sites[0], ...freeze)).rejects.toThrow(/site west/i);
+  expect(await namesAt(east)).toEqual(['data']);
+  await west.start();
+  await expect.poll(() => command(sites[0], ...freeze), patiently).toContain('"done"');
+  expect(await east.client.list('frozen')).toHaveLength(2);
+});
+
 test('a pair protects a fork unless its source has opted out, and removes it in both sites', async () => {
   await using network = new VirtualNetwork();
   const { east, west, sites, protect } = await startPair(network);

@@ -2,15 +2,29 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { changeBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import { isReplicated } from '../../../store/catalog/replicated.ts';
 import { type GroupView, isMember } from '../peers.ts';
 import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { withCurrentRoles } from './agree.ts';
 import { trySetRoles } from './bucket-sites.ts';
+import type { CatchUp } from './catch-up.ts';
 
 /** Returns the sites that a fork has yet to get. A site that has left the group is not among them. */
 export function inheritedSites({ inheritedRoles }: BucketRecord, group: GroupView): string[] {
   return inheritedRoles?.replicas.filter((site) => isMember(group, site)) ?? [];
+}
+
+/** See `Replication.awaitWriters`. */
+export function awaitWriters(
+  deps: SiteDependencies & { readonly catchUp: CatchUp },
+  { name }: BucketRecord,
+  options: CallOptions,
+): Promise<void> {
+  const attempt = async (bucket: BucketRecord) => {
+    if (isReplicated(bucket)) await deps.catchUp.withSources(bucket, options);
+  };
+  return withCurrentRoles(deps, name, attempt, options);
 }
 
 /** See `Replication.replicateFork`. */
