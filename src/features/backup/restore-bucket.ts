@@ -29,6 +29,7 @@ import {
   lastingIdOf,
   settingsUnder,
 } from '../../store/catalog/records/bucket.ts';
+import { mayLackVersions } from '../../store/catalog/replicated.ts';
 import { readRecord, type Stored } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { placementWithCode } from '../../store/object/buckets.ts';
@@ -58,9 +59,10 @@ export function continuationOf(name: string, { url, snapshot, bucket, prefix }: 
   return sh`copyset backup restore ${url} s3://${bucket}/${prefix} --at ${snapshot.slice(0, 8)} ${into}`;
 }
 
-/** Returns the commands that give up an unfinished bucket. */
-export function removalOf(name: string): [string, string] {
-  return [sh`copyset rm -r --versions s3://${name}`, sh`copyset bucket rm ${name}`];
+/** Returns the commands that give up an unfinished bucket. A read-only fork cannot be emptied first. */
+export function removalOf({ name, fork }: BucketRecord): string[] {
+  const remove = sh`copyset bucket rm ${name}`;
+  return fork?.isReadOnly === true ? [remove] : [sh`copyset rm -r --versions s3://${name}`, remove];
 }
 
 /**
@@ -81,7 +83,7 @@ export async function isResumed(kv: Kv, name: string, wanted: BucketRestore, opt
     return true;
   const hint =
     `continue that one with \`${continuationOf(name, begun)}\`, or delete the bucket with ` +
-    `\`${removalOf(name).join('` and `')}\``;
+    `\`${removalOf(found).join('` and `')}\``;
   throw new CopysetError('precondition_failed', `Bucket ${name} is in the middle of another restore`, {
     details: { hint },
   });
@@ -149,10 +151,12 @@ export async function openBucket(
   return open('created');
 }
 
-/** Sets the quota, and lets clients write. */
+type Closing = { readonly saved: BucketRecord; readonly restored: BucketRecord; readonly isDamaged: boolean };
+
+/** Sets the quota, and lets clients write. A fork that lacks objects becomes an ordinary bucket. */
 export async function closeBucket(
   { kv, stamps }: ObjectContext,
-  { saved, restored }: { readonly saved: BucketRecord; readonly restored: BucketRecord },
+  { saved, restored, isDamaged }: Closing,
   options: CallOptions,
 ): Promise<void> {
   const { id, name } = restored;
@@ -160,7 +164,12 @@ export async function closeBucket(
   const clock = { wallMs: () => stamps.nowMs() };
   const quotaBytes = saved.pendingQuotaBytes ?? saved.quotaBytes;
   if (quotaBytes !== undefined) await setQuota(kv, name, quotaBytes, { clock, ...call });
-  await changeBucket(kv, name, (bucket) => ({ ...bucket, restore: undefined }), call);
+  const close = (bucket: BucketRecord) => ({
+    ...bucket,
+    fork: isDamaged ? undefined : bucket.fork,
+    restore: undefined,
+  });
+  await changeBucket(kv, name, close, call);
 }
 
 /** A coded bucket keeps its code if this store can hold it, because copies might not fit on the same disks. */
@@ -176,6 +185,7 @@ async function savedCode({ kv }: ObjectContext, saved: BucketRecord, options: Ca
 
 /** A new bucket gets this store's default number of copies, because its disks may be different. */
 function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name, prefix }: BucketTask): BucketRecord {
+  const isWhole = saved.restore === undefined && !mayLackVersions(saved);
   const { sites } = saved;
   const settings = settingsUnder(name, saved);
   // A replicated bucket returns as an independent one. Its versions still have epochs, and a key may have conflicts.
@@ -200,7 +210,7 @@ function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name, pre
     lifecycle,
     checkpointRules,
     // A part of a fork must not pass for the data that a checkpoint names.
-    fork: saved.fork?.prefix.startsWith(prefix) === true ? saved.fork : undefined,
+    fork: isWhole && saved.fork?.prefix.startsWith(prefix) === true ? saved.fork : undefined,
     id: newId<BucketId>(random),
     name,
     sites: independent,

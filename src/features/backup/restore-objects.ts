@@ -96,9 +96,10 @@ export async function restoreObjects(
       await restore.checkAll(opened, versions());
       continue;
     }
+    const damagedBefore = restore.damage.count;
     await restore.addAll(opened, versions);
     await context.kv.requireSameIncarnation(call);
-    await closeBucket(context, pair, call);
+    await closeBucket(context, { ...pair, isDamaged: restore.damage.count > damagedBefore }, call);
   }
   await records.requireAll(call);
   const unfinished = buckets.filter((saved) => saved.restore !== undefined).map(({ name }) => name);

@@ -8,7 +8,7 @@ import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts'
 import type { RepositoryFiles } from '../../../src/features/backup/repository-files.ts';
 import { type RestoreOptions, restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import { noteDamage, verifySnapshot } from '../../../src/features/backup/verify.ts';
-import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import { addBucket as addNewBucket, changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
 import { findCurrent } from '../../../src/store/catalog/find-version.ts';
 import { changeVersion } from '../../../src/store/catalog/versions.ts';
 import { Backups, stateOf } from './in-memory.ts';
@@ -35,6 +35,35 @@ test('a repeated restore of a whole store adds nothing to a finished bucket, and
   const repeated = await restoreObjects(backups.open(), snapshot, storage.context, {});
   expect(repeated).toMatchObject({ restored: 0, unchanged: 1, damagedVersions: 1 });
   expect(await stateOf(storage.store)).toEqual(state);
+});
+
+test('a restored fork stays that fork only if it has all its objects', async () => {
+  const backups = await Backups.start();
+  await backups.put('a');
+  await backups.backUp();
+  const [pack = ''] = await packsOf(backups);
+  await backups.put('b');
+  const { kv, context } = backups.storage;
+  const fork = { id: '0123456789abcdef', bucket: 'data', prefix: '', atMs: 1, isReadOnly: true };
+  await changeBucket(kv, 'runs', (bucket) => ({ ...bucket, fork }));
+  const snapshot = await backups.backUp();
+  const forkAfter = async (into: string, options: RestoreOptions = {}) => {
+    await restoreObjects(backups.open(), snapshot, context, { ...options, bucket: 'runs', into });
+    return (await findBucket(kv, into)).record.fork;
+  };
+  expect(await forkAfter('whole')).toEqual(fork);
+
+  const stop = new AbortController();
+  const addBucket: RestoreOptions['addBucket'] = (bucket) => addNewBucket(kv, bucket).then(() => stop.abort());
+  await expect(forkAfter('resumed', { addBucket, signal: stop.signal })).rejects.toThrow();
+  const hint = expect.stringMatching(/delete the bucket with `copyset bucket rm resumed`$/);
+  await expect(forkAfter('resumed', { prefix: 'a' })).rejects.toMatchObject({ details: { hint } });
+  const unfinished = await backups.restore(await backups.backUp(), { bucket: 'resumed' });
+  expect((await findBucket(unfinished.storage.kv, 'resumed')).record.fork).toBeUndefined();
+  expect(await forkAfter('resumed')).toEqual(fork);
+
+  await backups.files.delete(pack, {});
+  expect(await forkAfter('damaged')).toBeUndefined();
 });
 
 test('a backup after a lost pack is restorable on another coordinator', async () => {

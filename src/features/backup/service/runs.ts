@@ -180,16 +180,17 @@ function unfinishedRestore(url: string): Issue {
 }
 
 async function unfinishedBuckets({ context }: Dependencies, options: CallOptions): Promise<Issue[]> {
-  return (await context.buckets.where(isBeingRestored, options)).flatMap(({ name, restore }) => {
+  return (await context.buckets.where(isBeingRestored, options)).flatMap((bucket) => {
+    const { name, restore } = bucket;
     if (restore === undefined) return [];
     const command = continuationOf(name, restore);
-    const [empty, remove] = removalOf(name);
+    const removal = removalOf(bucket);
     return issue(
       'backup.restore_unfinished',
       { buckets: [name] },
       (offer) =>
         `The restore of bucket ${name} is not finished, so it accepts no writes. If it is not running, ` +
-        `${offer(command)} continues it. To give it up, run ${offer(empty)} and ${offer(remove)}.`,
+        `${offer(command)} continues it. To give it up, run ${removal.map((each) => offer(each)).join(' and ')}.`,
     );
   });
 }
