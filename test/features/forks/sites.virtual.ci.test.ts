@@ -103,6 +103,27 @@ test('a pair protects a fork unless its source has opted out, and removes it in 
   });
 });
 
+test('the standby finishes the removal of a fork after a failover, and reports no mass deletion', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, sites, protect } = await startPair(network);
+  await protect();
+  await east.client.createBucket('data');
+  const keys = Array.from({ length: 1_200 }, (_, at) => `train/${at}`);
+  await mapBounded(keys, 32, (key) => east.client.put('data', key, Buffer.alloc(0)));
+  await command(sites[0], ...freeze);
+  await expect.poll(() => rolesAt(west, 'frozen'), patiently).toBe(ofEast);
+  const removal = command(sites[0], 'bucket', 'rm', 'frozen').catch(String);
+  const inWest = async () => (await west.admin.listBuckets({ prefix: 'frozen' }))[0];
+  await expect.poll(async () => (await inWest())?.fork?.atMs, { interval: 1 }).toBeUndefined();
+  await east.machine.killPrograms();
+  await removal;
+  await sleep(30_000);
+  expect(await inWest()).toBeDefined();
+  await expect(west.client.list('frozen')).rejects.toThrow('being filled or removed');
+  expect((await west.admin.status({})).issues.map(({ code }) => code)).not.toContain('data.mass_deletion');
+  await expect.poll(() => namesAt(west), { timeout: 240_000, interval: 5_000 }).toEqual(['data']);
+});
+
 test('a fork whose node is killed is never read, and goes away unless the command is repeated', async () => {
   await using site = await startVirtualNodes(3);
   const [first, second, third] = site.nodes;

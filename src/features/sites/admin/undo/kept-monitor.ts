@@ -15,7 +15,7 @@ import {
   tallyCodec,
   tallyKey,
 } from '../../../../store/catalog/kept.ts';
-import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
+import { type BucketRecord, isPartialFork } from '../../../../store/catalog/records/bucket.ts';
 import { versionCodec, versionsIn } from '../../../../store/catalog/records/version.ts';
 import { readLink } from '../../../../store/catalog/replicated.ts';
 import {
@@ -143,7 +143,10 @@ export class KeptVersionsMonitor {
       await changeTally(this.#deps, bucketId, { update: reset, expect: [emptyRange(keptIn(bucketId))] }, options);
   }
 
-  async #judge(tally: Tally, { id, name }: BucketRecord, options: CallOptions): Promise<void> {
+  async #judge(tally: Tally, bucket: BucketRecord, options: CallOptions): Promise<void> {
+    // The operator has confirmed the removal of this fork, and no undo works until it has ended.
+    if (isPartialFork(bucket)) return;
+    const { id, name } = bucket;
     const { limits, wallMs, log, context } = this.#deps;
     const nowMs = Math.floor(wallMs());
     const ratio = limits.massDeletePercent / 100;
