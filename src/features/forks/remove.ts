@@ -77,7 +77,7 @@ function madePartial(bucket: BucketRecord): BucketRecord {
 type Storage = Pick<ForkDependencies, 'context' | 'jobs' | 'store'>;
 type Discarding = CallOptions & { readonly onRemoved?: ((versions: number) => void) | undefined };
 
-/** Removes a fork in any state. Nothing else deletes the objects of a read-only one, so a full catalog must allow it. */
+/** Nothing else deletes the objects of a read-only fork, so this must work in a full catalog. */
 export async function removeWhole(deps: Storage, fork: Fork, options: Discarding): Promise<void> {
   const { kv } = deps.context;
   const call = { signal: options.signal, bucketIds: new Map([[fork.name, fork.id]]) };

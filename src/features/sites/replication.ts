@@ -280,7 +280,7 @@ export type Replication = {
    * `already_exists` if this site serves a bucket of that name, and with `request.invalid` if only its partner does.
    */
   readonly addBucket: (bucket: BucketRecord, options?: CallOptions & { readonly staysHere?: boolean }) => Promise<void>;
-  /** Resolves when this site has the writes that other sites have acknowledged so far. Rejects if one is unreachable. */
+  /** Resolves when this site has what the other writers have acknowledged. Rejects if one is unreachable. */
   awaitWriters(bucket: BucketRecord, options: CallOptions): Promise<void>;
   /** Gives a finished fork the sites of its source, unless it has got roles already. Rejects as `replicate` does. */
   replicateFork(bucket: BucketRecord, options: CallOptions): Promise<void>;
