@@ -70,6 +70,39 @@ test('a history of several pages is complete, and --depth cuts it', async () => 
   expect(await local.read(world.second)).toBeUndefined();
 });
 
+test('a tag with a message is resolved as clients do, and its history is not listed again', async () => {
+  await using world = await start();
+  const { relay, run, local, first } = world;
+  await run('hub import team/model');
+  expect((await local.read('v1'))?.commit).toBe(first);
+  expect(relay.requests.filter(({ path }) => path.includes('/commits/'))).toHaveLength(2);
+});
+
+test('a date in the future is not passed on to later commits', async () => {
+  await using world = await start();
+  const { relay, run, local } = world;
+  relay.changeHistory = (commits) => commits.map((commit) => ({ ...commit, date: '9999-12-31T23:59:59.999Z' }));
+  await run('hub import team/model');
+  await local.commit([lines.file('c', 'ours')]);
+  expect((await local.read())?.files).toMatchObject({ c: 'ours' });
+  expect(JSON.stringify((await local.send('GET', 'commits/main')).body)).not.toContain('9999-');
+});
+
+test('a history of more than a million records or 10,000 commits needs --depth', async () => {
+  await using world = await start();
+  const { upstream, relay, run } = world;
+  await upstream.add('team/wide', Object.fromEntries(Array.from({ length: 120 }, (_, at) => [`${at}`, 'equal'])));
+  const addOlder = (length: number) => (commits: readonly object[]) => [
+    ...commits,
+    ...Array.from({ length }, (_, at) => ({ ...commits[0], id: `${at}`.padStart(40, 'f') })),
+  ];
+  relay.changeHistory = addOlder(10_000);
+  expect((await run('hub import team/wide')).err).toMatch(/too long.*--depth/);
+  relay.changeHistory = addOlder(8999);
+  expect((await run('hub import team/wide')).err).toMatch(/9000 commits .* about 1080000 files.*--depth/);
+  expect((await run('hub import team/wide --depth 1')).last).toMatchObject({ state: 'imported', commits: 1 });
+});
+
 test('after a failure the repository is still a mirror, and a repetition finishes the import', async () => {
   await using world = await start();
   const { uploader, relay, run, local } = world;

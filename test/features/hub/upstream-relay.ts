@@ -27,6 +27,8 @@ export class UpstreamRelay implements Disposable {
   corrupts = false;
   /** Is added to each description of a revision. */
   description: object = {};
+  /** Replaces each page of a history. */
+  changeHistory: ((commits: readonly object[]) => readonly object[]) | undefined;
   /** The next answer waits for this promise. */
   delay: Promise<void> | undefined;
   /** The answers for the paths that match wait for this promise. */
@@ -117,6 +119,8 @@ export class UpstreamRelay implements Disposable {
     if (answer.ok && path.includes('/revision/'))
       response.end(JSON.stringify({ ...((await answer.json()) as object), ...this.description }));
     else if (answer.ok && path.endsWith('/refs')) response.end(this.#withTagObjects((await answer.json()) as Refs));
+    else if (answer.ok && path.includes('/commits/') && this.changeHistory !== undefined)
+      response.end(JSON.stringify(this.changeHistory((await answer.json()) as object[])));
     else if (answer.ok && path.includes('/resolve/')) await this.#sendFile(await answer.bytes(), response);
     else if (this.pretendedBytes === undefined) response.end(await answer.bytes());
     else response.end((await answer.text()).replace(/"size":\d{7,}/g, `"size":${this.pretendedBytes}`));

@@ -41,28 +41,29 @@ export async function readHistory(
     if (commits.size > maxCommits || textLength > maxDocumentBytes)
       throw hubError('TooLarge', `The history of ${name.id} is too long. Import its newest commits with --depth`);
   };
-  const follow = async (target: string, revision: string): Promise<string> => {
-    if (commits.has(target) && depth === Number.POSITIVE_INFINITY) return target;
-    let head: string | undefined;
+  const follow = async (head: string): Promise<void> => {
+    if (commits.has(head) && depth === Number.POSITIVE_INFINITY) return;
     let child: CommitInfo | undefined;
     let count = 0;
-    for await (const commit of client.listCommits(name, revision, options)) {
-      head ??= commit.id;
+    for await (const commit of client.listCommits(name, head, options)) {
       if (child !== undefined) add({ ...child, parent: commit.id });
       child = commit;
-      if (++count > depth) return head;
+      if (++count > depth) break;
     }
-    if (child !== undefined) add(child);
-    if (head === undefined) throw hubError('UpstreamFailed', `The upstream hub lists no commit of ${revision}`);
-    return head;
+    if (child !== undefined && count <= depth) add(child);
+    if (!commits.has(head))
+      throw hubError('UpstreamFailed', `The upstream hub lists a history without its head ${head}`);
   };
   const branches = listed.branches.toSorted((left, right) => +(right.name === 'main') - +(left.name === 'main'));
-  for (const { commit } of branches) await follow(commit, commit);
+  for (const { commit } of branches) await follow(commit);
   const tags: Refs['tags'] = [];
-  // In Git, the target of a tag with a message is not a commit. So the upstream must resolve the name.
   for (const tag of listed.tags) {
-    const isAmbiguous = branches.some((branch) => branch.name === tag.name);
-    tags.push({ ...tag, commit: await follow(tag.commit, isAmbiguous ? `refs/tags/${tag.name}` : tag.name) });
+    // In Git, the target of a tag with a message is not a commit. The description of the tag names the commit, as
+    // `test_create_tag_on_main` in huggingface_hub checks against the Hub.
+    const revision = branches.some((branch) => branch.name === tag.name) ? `refs/tags/${tag.name}` : tag.name;
+    const { commit } = commits.has(tag.commit) ? tag : await client.describe(name, revision, options);
+    await follow(commit);
+    tags.push({ ...tag, commit });
   }
   return { branches, tags, commits: [...commits.values()], listed };
 }

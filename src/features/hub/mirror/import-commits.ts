@@ -63,7 +63,9 @@ export class ImportedCommits {
     if (past === undefined || this.#isDryRun) return files.length;
     if (known?.title === past.title && known.parent === past.parent) return files.length;
     await call.require('s3:PutObject', commitKey(place, id));
-    await call.bucket.writeCommit(place, { ...known, format: 1, ...past, files });
+    // Git takes the date from the author's machine, and every later commit would have to be newer than this one.
+    const createdAt = new Date(Math.max(0, Math.min(call.clock.wallMs(), Date.parse(past.createdAt)))).toISOString();
+    await call.bucket.writeCommit(place, { ...known, format: 1, ...past, createdAt, files });
     return files.length;
   }
 
