@@ -3,6 +3,7 @@
  * public Hub has neither. Both can take hours, so each line of a reply is one `WorkEvent`.
  */
 import * as v from 'valibot';
+import { keyNameOf } from '../../base/encryption/key-source.ts';
 import { incomingPrefix, type RepositoryPlace } from './layout.ts';
 
 /** The last line has the result or the error. `status` is the HTTP status that the error would have had. */
@@ -31,6 +32,26 @@ export type PublishResult = { readonly commit: string };
 /** The prefix is shorter than that of a revision, so every valid path fits below it. */
 export function stagingPrefix(place: RepositoryPlace, folder: string): string {
   return `${incomingPrefix(place)}copies/${folder}/`;
+}
+
+/** `kind` is `sse-s3` or `sse-kms`, and undefined for plain text. */
+export type Encryption = { readonly kind?: string | undefined; readonly kmsKeyId?: string | undefined };
+
+/**
+ * Says why a file cannot be published, unless the default encryption of the hub's bucket is as strict as its own. Later
+ * commits and moves copy a file with that default, so a file cannot keep an encryption of its own.
+ */
+export function lostEncryption(
+  { path, kind, kmsKeyId }: Encryption & { readonly path: string },
+  bucket: Encryption & { readonly name: string },
+): string | undefined {
+  if (kind === undefined || (kind === 'sse-s3' && bucket.kind !== undefined)) return undefined;
+  if (kind === bucket.kind && keyNameOf(kmsKeyId) === keyNameOf(bucket.kmsKeyId)) return undefined;
+  const key = kind === 'sse-kms' ? ` and the key ${keyNameOf(kmsKeyId)}` : '';
+  return (
+    `${path} is encrypted with ${kind.toUpperCase()}${key}, and would lose that in bucket ${bucket.name}. ` +
+    'Give the bucket this default encryption, or add --allow-other-encryption'
+  );
 }
 
 export const importRequestSchema = v.strictObject({

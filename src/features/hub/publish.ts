@@ -16,6 +16,7 @@ import { throwIfBug } from '../../base/errors.ts';
 import { startHash } from '../../base/hash/hash.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import {
+  lostEncryption,
   type PublishProgress,
   type PublishRequest,
   type PublishResult,
@@ -138,18 +139,11 @@ async function hashContent({ call, progress }: Publishing, reader: ObjectReader)
   return { sha256: hash.digest('hex'), countedBytes };
 }
 
-/** Later commits and moves copy a file with the bucket's default, so a file cannot keep an encryption of its own. */
+/** The command checks this before it copies anything, but only if its key may read the bucket's default. */
 function requireEncryption(task: Publishing, path: string, { encryption: own }: ObjectInfo): void {
-  const { call, encryption: usual, allowsOtherEncryption } = task;
-  if (own === undefined || allowsOtherEncryption) return;
-  const hasSameKey = usual?.kind === own.kind && usual.kmsKeyId === own.kmsKeyId;
-  if (own.kind === 'sse-s3' ? usual?.kind !== undefined : hasSameKey) return;
-  const key = own.kmsKeyId === undefined ? '' : ` and the key ${own.kmsKeyId}`;
-  throw hubError(
-    'BadRequest',
-    `${path} is encrypted with ${own.kind.toUpperCase()}${key}, and would lose that in bucket ${call.bucket.name}. ` +
-      'Give the bucket this default encryption, or add --allow-other-encryption',
-  );
+  if (task.allowsOtherEncryption) return;
+  const problem = lostEncryption({ ...own, path }, { ...task.encryption, name: task.call.bucket.name });
+  if (problem !== undefined) throw hubError('BadRequest', problem);
 }
 
 async function removeFolder({ call, prefix }: Publishing): Promise<void> {

@@ -175,6 +175,7 @@ test('hub pull repeats a request that was cut or throttled', async () => {
 
 test.for([
   ['hf://gpt2', { type: 'models', id: 'gpt2', revision: undefined, path: '' }],
+  ['hf://models/a/b/c', { type: 'models', id: 'a/b', path: 'c' }],
   ['hf://gpt2@main/a/b', { id: 'gpt2', revision: 'main', path: 'a/b' }],
   ['hf://a/b/c@d', { id: 'a/b', revision: undefined, path: 'c@d' }],
   ['hf://datasets/a/b@x%2Fy/', { type: 'datasets', id: 'a/b', revision: 'x/y', path: '' }],

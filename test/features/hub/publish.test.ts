@@ -73,6 +73,8 @@ test('a file, a subfolder, a new branch, filters and a public data set', async (
 test.for([
   [['-r', './local', 'hf://team/model'], 'hf upload'],
   [['-r', 's3://bucket/home', 'hf://model'], 'needs a namespace'],
+  [['-r', 's3://bucket/home', 'hf://dataset/team/texts'], 'no type of repository'],
+  [['-r', 's3://bucket/home', 'hf://buckets/team/files'], 'no type of repository'],
   [['s3://bucket/home/sub', 'hf://team/model'], 'use -r'],
   [['-r', 's3://bucket/home', 'hf://team/model', '--include', 'none'], 'leave no file'],
   [['-r', 's3://bucket/home', 'hf://team/model/.git'], 'cannot have the path'],
@@ -90,6 +92,14 @@ test('nothing is published if the key may not read one source', async () => {
     { Effect: 'Allow', Action: 's3:*', Resource: '*' },
     { Effect: 'Deny', Action: 's3:GetObject', Resource: 'arn:aws:s3:::bucket/home/sub/weights' },
   ]);
+  for (const flags of [['--dry-run'], []])
+    expect((await sandbox.cp('-r', sandbox.url(), 'hf://team/model', ...flags)).err).toContain('sub/weights');
+  expect(await sandbox.keysWith('models/')).toEqual([]);
+});
+
+test('the copies are removed if the server does not accept the request to commit them', async () => {
+  await using sandbox = await start();
+  sandbox.proxy.next(1, 'throttle', ({ target }) => target.includes('/publish/'));
   expect((await sandbox.cp('-r', sandbox.url(), 'hf://team/model')).code).not.toBe(0);
   expect([(await sandbox.hub.read())?.files, await sandbox.keysWith('incoming')]).toEqual([{}, []]);
 });
@@ -162,8 +172,9 @@ test('an encrypted object stays encrypted, unless the user allows otherwise', as
       keys.map(async (Key) => (await client.headObject({ Bucket: 'hub', Key })).ServerSideEncryption),
     );
   };
-  expect((await run('cp s3://runs/weights hf://team/plain')).err).toContain('would lose that in bucket hub');
-  expect(await encryptionsOf('plain')).toEqual([]);
+  for (const flag of ['--dry-run', '--public'])
+    expect((await run(`cp s3://runs/weights hf://team/plain ${flag}`)).err).toContain('would lose that in bucket hub');
+  expect(await keysOf(client, '')).toEqual([]);
   await run('cp s3://runs/weights hf://team/plain --allow-other-encryption');
   expect(await encryptionsOf('plain')).toEqual([undefined]);
 
@@ -172,4 +183,40 @@ test('an encrypted object stays encrypted, unless the user allows otherwise', as
   await run('cp s3://runs/weights hf://team/sealed');
   expect(await encryptionsOf('sealed')).toEqual(['AES256']);
   expect(await readerOf(site).download('team/sealed/resolve/main/weights').digest).toBe(hash('sha256', weights));
+});
+
+test.for(['may', 'may not'])(
+  'SSE-KMS needs the same key in any spelling, if the key %s read the default',
+  async (may) => {
+    await using started = await startSite();
+    const { site, client, run } = started;
+    for (const name of ['models', 'payroll']) await run(`encryption create-key ${name}`);
+    const Rules = [
+      { ApplyServerSideEncryptionByDefault: { SSEAlgorithm: 'aws:kms' as const, KMSMasterKeyID: 'alias/models' } },
+    ];
+    await client.putBucketEncryption({ Bucket: 'hub', ServerSideEncryptionConfiguration: { Rules } });
+    const Action = may === 'may' ? 's3:*' : ['s3:GetObject', 's3:PutObject', 's3:DeleteObject', 's3:ListBucket'];
+    const policy = JSON.stringify({ Statement: [{ Effect: 'Allow', Action, Resource: '*' }] });
+    const key = await site.admin.createKey({ name: 'trainer', policy });
+    const publish = async (Key: string) => {
+      await client.putObject({ Bucket: 'runs', Key, Body: Key, ServerSideEncryption: 'aws:kms', SSEKMSKeyId: Key });
+      return await runCommand(['cp', `s3://runs/${Key}`, 'hf://team/model'], {
+        AWS_ENDPOINT_URL: site.server.endpoint,
+        AWS_ACCESS_KEY_ID: key.accessKeyId,
+        AWS_SECRET_ACCESS_KEY: key.secretAccessKey,
+      });
+    };
+    expect((await publish('payroll')).err).toContain('SSE-KMS and the key payroll, and would lose that');
+    expect((await keysOf(client, '')).filter((each) => each.endsWith('payroll'))).toEqual([]);
+    expect(await publish('models')).toMatchObject({ code: 0 });
+  },
+);
+
+test('an object with SSE-C is refused by its name', async () => {
+  await using started = await startSite();
+  const { client, run } = started;
+  const sealed = { SSECustomerAlgorithm: 'AES256', SSECustomerKey: randomBytes(32).toString('base64') };
+  await client.putObject({ Bucket: 'runs', Key: 'step/sealed', Body: '1', ...sealed });
+  expect((await run('cp -r s3://runs/step hf://team/model')).err).toMatch(/step\/sealed.*SSE-C/);
+  expect(await keysOf(client, '')).toEqual([]);
 });

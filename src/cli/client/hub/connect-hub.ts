@@ -85,9 +85,10 @@ export async function connectHubOf(name: string, call: EndpointCall, context: Co
     await readText(await open(method, path, extras), endpoint).catch(failed);
   /** Like `send`, but repeats the request after a broken connection, and waits while the server asks for that. */
   const get = (path: string, extras?: Extras) => retryPatiently(() => send('GET', path, extras), retrying);
-  /** Posts a request whose reply reports its progress, and resolves with its result. It is not retried. */
-  const follow = async <Progress, Result>(path: string, json: object, onProgress: (progress: Progress) => void) => {
-    const input = await open('POST', path, { json });
+  const follow = async <Progress, Result>(
+    input: AsyncIterable<Uint8Array>,
+    onProgress: (progress: Progress) => void,
+  ) => {
     const readEnd = async () => {
       let rest = '';
       const decoder = new TextDecoder();
@@ -113,7 +114,11 @@ export async function connectHubOf(name: string, call: EndpointCall, context: Co
       details: isRefusal ? {} : { hint: 'fix that, and run the command again' },
     });
   };
-  return { bucket, client, send, get, follow, [Symbol.asyncDispose]: () => client.close() };
+  /** Posts a request whose reply reports its progress, and resolves once it is accepted. It is not retried. */
+  const start = async <Progress, Result>(path: string, json: object, onProgress: (progress: Progress) => void) => ({
+    result: follow<Progress, Result>(await open('POST', path, { json }), onProgress),
+  });
+  return { bucket, client, send, get, start, [Symbol.asyncDispose]: () => client.close() };
 }
 
 export type HubConnection = Awaited<ReturnType<typeof connectHubOf>>;

@@ -25,11 +25,16 @@ import { onlyIncluded } from './hub-filter.ts';
 import { type HubLocation, parseHubLocation, type publishOptionNames } from './hub-location.ts';
 import {
   type Choice,
+  type DescribedSource,
+  describeSources,
   findSources,
   hasChanged,
+  isGone,
   refuseChanged,
+  refuseLostEncryption,
   refuseMixture,
   refuseUnfinished,
+  requestsAtOnce,
   type Source,
 } from './publish-sources.ts';
 import { readerOf } from './stored-hub.ts';
@@ -45,8 +50,8 @@ type Target = RepositoryPlace & {
   readonly paths: ReadonlySet<string>;
 };
 
-/** Copies carry no data, so many can share one commit of the catalog. */
-const copiesAtOnce = 64;
+/** In huggingface_hub, these words name a type. A copy must not create a model in a namespace of that name. */
+const otherTypes = /^(?:spaces?|buckets?|model|dataset|kernel)\//;
 
 export async function copyToHub(call: PublishCall, context: CommandContext): Promise<ExitCode> {
   const { options } = call;
@@ -63,6 +68,8 @@ export async function copyToHub(call: PublishCall, context: CommandContext): Pro
   if (!options.force) await refuseUnfinished(client, choice);
   const target = await findTarget(client, hub, to, options.public);
   refuseMixture(choice, sources, target.paths);
+  const described = await describeSources(client, choice, sources);
+  if (!options.allowOtherEncryption) await refuseLostEncryption(client, hub.bucket, described);
   const folder = hex(systemRandom.bytes(8));
   const staging = { kind: 'remote', bucket: hub.bucket, key: stagingPrefix(target, folder) } as const;
   if (choice.recursive) refuseOverlap(choice.from, staging);
@@ -91,17 +98,18 @@ export async function copyToHub(call: PublishCall, context: CommandContext): Pro
     progress.advance(bytes - doneBytes);
     doneBytes = bytes;
   };
+  let result: Promise<PublishResult>;
   try {
-    await stage(choice, sources, staging, { ...contextOf(options, client, progress), onBytes: () => undefined });
+    await stage(choice, described, staging, { ...contextOf(options, client, progress), onBytes: () => undefined });
     await refuseChanged(client, choice, sources);
     if (!target.hasBranch) await hub.send('POST', `${api}/branch/${branch}`, { json: {} }).catch(unlessExists);
+    // The server removes the copies only if it has accepted this request.
+    ({ result } = await hub.start<PublishProgress, PublishResult>(`${api}/publish/${branch}`, request, advance));
   } catch (error) {
     await unstage(client, sources, staging).catch(throwIfBug);
     throw error;
   }
-  const { commit } = await hub
-    .follow<PublishProgress, PublishResult>(`${api}/publish/${branch}`, request, advance)
-    .finally(() => progress.clear());
+  const { commit } = await result.finally(() => progress.clear());
   for (const source of sources)
     progress.finish(ends(source, commit), { bytes: source.bytes, resumedBytes: 0, etag: source.etag });
   advance({ bytes: sources.reduce((sum, { bytes }) => sum + bytes, 0) });
@@ -122,6 +130,8 @@ function choiceOf({ args, options }: PublishCall, to: HubLocation): Choice {
   const from = args[0]?.startsWith('hf://') ? undefined : parseLocation(args[0] ?? '');
   if (from?.kind !== 'remote') return refuse('only s3://BUCKET/KEY can be copied to hf://; `hf upload` sends files');
   if (!to.id.includes('/')) refuse(`the target needs a namespace, as in hf://NAMESPACE/${to.id}`);
+  if (to.type === 'models' && otherTypes.test(to.id))
+    refuse(`${args[1]} names no type of repository that Copyset has; use hf://[datasets/|kernels/]NAMESPACE/NAME`);
   if (options.versionId !== undefined)
     refuse('only current versions can be published; copy this version to another key first');
   const { recursive } = options;
@@ -167,18 +177,16 @@ function unlessExists(error: unknown): void {
 
 type Staging = { readonly bucket: string; readonly key: string };
 
-async function stage(choice: Choice, sources: readonly Source[], to: Staging, context: TransferContext): Promise<void> {
-  const copy = async ({ key, etag, path }: Source): Promise<void> => {
+async function stage(choice: Choice, sources: readonly DescribedSource[], to: Staging, context: TransferContext) {
+  const copy = async ({ key, info, path }: DescribedSource): Promise<void> => {
     const source = { bucket: choice.from.bucket, key };
     try {
-      const info = { ...(await context.client.head(source)), etag };
       await copyWithinEndpoint({ path: source, info }, { bucket: to.bucket, key: to.key + path }, context);
     } catch (error) {
-      const isGone = isCopysetError(error, 'not_found') && error.details.what !== 'bucket';
-      throw isGone || isCopysetError(error, 'precondition_failed') ? hasChanged(source) : error;
+      throw isGone(error) || isCopysetError(error, 'precondition_failed') ? hasChanged(source) : error;
     }
   };
-  await eachBounded(sources, { atOnce: copiesAtOnce, maxBytes: copiesAtOnce, bytesOf: () => 1 }, copy);
+  await eachBounded(sources, { atOnce: requestsAtOnce, maxBytes: requestsAtOnce, bytesOf: () => 1 }, copy);
 }
 
 /** The server removes whatever this misses after three days. */

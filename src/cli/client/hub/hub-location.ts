@@ -15,7 +15,7 @@ export const revisionForm = '[datasets/|kernels/]NAMESPACE/NAME[@REVISION]';
  * `refs/pr/NUMBER` and `refs/convert/NAME`.
  */
 const pattern =
-  /^(?:hf:\/\/)?((?:datasets\/|kernels\/)?[^/@]+(?:\/[^/@]+)?)(?:@(refs\/(?:pr|convert)\/[^/]+|[^/]+))?(?:\/(.*))?$/s;
+  /^(?:hf:\/\/)?(?:models\/)?((?:datasets\/|kernels\/)?[^/@]+(?:\/[^/@]+)?)(?:@(refs\/(?:pr|convert)\/[^/]+|[^/]+))?(?:\/(.*))?$/s;
 
 export function parseHubLocation(text: string): HubLocation {
   const [, repository = '', revision, path = ''] = pattern.exec(text) ?? [];
@@ -25,7 +25,7 @@ export function parseHubLocation(text: string): HubLocation {
 
 /** Parses a name without a path, in which a revision may therefore contain slashes. */
 export function parseRevisionName(text: string): Omit<HubLocation, 'path'> {
-  const [, repository = '', revision] = /^(?:hf:\/\/)?([^@]*)(?:@(.+))?$/s.exec(text) ?? [];
+  const [, repository = '', revision] = /^(?:hf:\/\/)?(?:models\/)?([^@]*)(?:@(.+))?$/s.exec(text) ?? [];
   return { ...(parseName(repository) ?? refuse(text, revisionForm)), revision: revision?.replaceAll(/%2F/gi, '/') };
 }
 

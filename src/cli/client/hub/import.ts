@@ -29,9 +29,8 @@ export async function importRepository(call: ImportCall, context: CommandContext
     shown = text;
   };
   const request = { depth: call.options.importedDepth, dryRun: call.options.dryRun };
-  const result = await hub
-    .follow<ImportProgress, ImportResult>(`/api/${name.type}/${name.id}/import`, request, show)
-    .finally(() => output.progress(''));
+  const running = await hub.start<ImportProgress, ImportResult>(`/api/${name.type}/${name.id}/import`, request, show);
+  const result = await running.result.finally(() => output.progress(''));
   const repository = printName(name);
   output.value({ ...result, repository }, () => `${printResult(repository, result)}\n`);
   if (result.state !== 'planned' && result.isNamespaceMirrored) {

@@ -1,12 +1,17 @@
 /** Chooses the objects that `copyset cp s3://… hf://…` publishes, and refuses a source that is not complete. */
 import { isDeepStrictEqual } from 'node:util';
-import { CopysetError } from '../../../base/errors.ts';
-import { unlessDenied } from '../../../clients/transfer/denied.ts';
+import { mapBounded } from '../../../base/async/promises.ts';
+import { utf8 } from '../../../base/bytes.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { S3ObjectInfo } from '../../../clients/s3/client.ts';
+import { childrenOf, findText, parseXml } from '../../../clients/s3/wire/xml.ts';
+import { isDenied, unlessDenied } from '../../../clients/transfer/denied.ts';
 import type { Connection } from '../../../clients/transfer/transfer.ts';
 import { lastFilesAround } from '../../../contracts/checkpoints/last-files/names.ts';
+import { type Encryption, lostEncryption } from '../../../contracts/hub/intake.ts';
 import { isFilePath } from '../../../contracts/hub/layout.ts';
 import { parentOf, prefixBelow, printS3Location, type S3Location } from '../../common/s3-location.ts';
-import { headObject } from '../head-object.ts';
+import { explainDenial, headObject } from '../head-object.ts';
 import type { NameFilter } from '../transfer/name-filter.ts';
 import { keyFor, lastName, objectsBelow, withKey } from '../transfer/plan-transfers.ts';
 import { sourceIsIncomplete } from '../transfer/run-in-order.ts';
@@ -47,6 +52,56 @@ export async function findSources(client: Connection, choice: Choice): Promise<S
   if (invalid === undefined) return sources;
   const problem = `a repository cannot have the path ${JSON.stringify(invalid.path)}`;
   throw new CopysetError('request.invalid', `${problem}; leave it out with --exclude, or choose another target`);
+}
+
+export type DescribedSource = Source & { readonly info: S3ObjectInfo };
+
+/** These requests carry no data, so many can share one batch, and one commit of the catalog. */
+export const requestsAtOnce = 64;
+
+/** Rejects if the key may not read a source, so that a dry run fails where the real one would. */
+export function describeSources(client: Connection, { from }: Choice, sources: readonly Source[]) {
+  return mapBounded(sources, requestsAtOnce, async (source): Promise<DescribedSource> => {
+    const object = { bucket: from.bucket, key: source.key };
+    const info = await client.head(object).catch(async (error: unknown) => {
+      if (isDenied(error)) throw await explainDenial(client, object, error);
+      if (isCopysetError(error) && error.details.status === 400) {
+        const problem = `${printS3Location(object)} cannot be described, as is usual with SSE-C`;
+        throw new CopysetError('request.invalid', `${problem}; leave it out with --exclude`, { cause: error });
+      }
+      throw isGone(error) ? hasChanged(object) : error;
+    });
+    return { ...source, info: { ...info, etag: source.etag } };
+  });
+}
+
+export function isGone(error: unknown): boolean {
+  return isCopysetError(error, 'not_found') && error.details.what !== 'bucket';
+}
+
+/**
+ * Whoever may read a repository may read the copies that wait in it, so a source that the server would refuse must not
+ * be copied there. If the key may not read the bucket's default, only the server can tell.
+ */
+export async function refuseLostEncryption(client: Connection, bucket: string, sources: readonly DescribedSource[]) {
+  if (sources.every(({ info }) => info.encryption === undefined)) return;
+  const usual = await defaultEncryption(client, bucket).catch(unlessDenied);
+  if (usual === undefined) return;
+  for (const { path, info } of sources) {
+    const own = { path, kind: kinds[info.encryption ?? ''], kmsKeyId: info.kmsKeyId };
+    const problem = lostEncryption(own, { ...usual, name: bucket });
+    if (problem !== undefined) throw new CopysetError('request.invalid', problem);
+  }
+}
+
+const kinds: Readonly<Record<string, string>> = { AES256: 'sse-s3', 'aws:kms': 'sse-kms' };
+
+async function defaultEncryption(client: Connection, bucket: string): Promise<Encryption> {
+  const text = await client.getBucketSetting(bucket, 'encryption');
+  const rules = text === undefined ? [] : childrenOf(parseXml(utf8(text)), 'Rule');
+  const [usual] = rules.flatMap((rule) => childrenOf(rule, 'ApplyServerSideEncryptionByDefault'));
+  if (usual === undefined) return {};
+  return { kind: kinds[findText(usual, 'SSEAlgorithm') ?? ''], kmsKeyId: findText(usual, 'KMSMasterKeyID') };
 }
 
 /** Copies that were made between two equal listings belong to one state of the source. */
