@@ -15,6 +15,7 @@ import { deadline } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { startHash } from '../../base/hash/hash.ts';
 import { KiB, MiB } from '../../base/units.ts';
+import { maxFiles } from '../../contracts/hub/documents.ts';
 import {
   lostEncryption,
   type PublishProgress,
@@ -54,6 +55,8 @@ type Publishing = PublishRequest & {
   readonly repository: Repository;
   readonly prefix: string;
   readonly progress: PublishProgress;
+  /** The copies that the sender may delete. */
+  readonly removable: Set<string>;
   /** The bucket's default, which every file of a commit gets. */
   readonly encryption: BucketInfo['encryption'];
 };
@@ -67,7 +70,7 @@ async function publish(call: HubCall): Promise<Reply> {
   const [prefix, progress] = [stagingPrefix(repository, request.folder), { bytes: 0 }];
   return workReply(
     call,
-    commitFolder({ ...request, call, repository, prefix, progress, encryption }, branch),
+    commitFolder({ ...request, call, repository, prefix, progress, encryption, removable: new Set() }, branch),
     progress,
   );
 }
@@ -76,6 +79,7 @@ async function commitFolder(task: Publishing, branch: string): Promise<PublishRe
   const { call, repository, prefix, files, summary } = task;
   await using cleanup = new AsyncDisposableStack();
   cleanup.defer(() => removeFolder(task).catch(throwIfBug));
+  await noteRemovable(task);
   async function* changes(): AsyncGenerator<FileChange> {
     let count = 0;
     for await (const group of inGroups(objectsBelow(call.bucket, prefix))) {
@@ -120,7 +124,7 @@ async function changeOf(task: Publishing, key: string): Promise<FileChange> {
   const copy = await store.copy({ bucket, key }, target, { ...options, headers: headersWithHash(sha256), tags: {} });
   progress.bytes += info.bytes - countedBytes;
   // Both copies count against a quota, so the first one does not wait for the end.
-  if (await call.may('s3:DeleteObject', key)) await purgeBelow(call.bucket, key, (version) => version.key === key);
+  if (task.removable.has(key)) await purgeBelow(call.bucket, key, (version) => version.key === key);
   return { kind: 'large', path, sha256, size: copy.bytes };
 }
 
@@ -146,13 +150,17 @@ function requireEncryption(task: Publishing, path: string, { encryption: own }: 
   if (problem !== undefined) throw hubError('BadRequest', problem);
 }
 
-async function removeFolder({ call, prefix }: Publishing): Promise<void> {
+/** No permission can be checked once the client has gone away, and the folder must be removed then too. */
+async function noteRemovable({ call, prefix, removable }: Publishing): Promise<void> {
+  for await (const { key } of objectsBelow(call.bucket, prefix)) {
+    if (removable.size === maxFiles) return;
+    if (await call.may('s3:DeleteObject', key)) removable.add(key);
+  }
+}
+
+async function removeFolder({ call, prefix, removable }: Publishing): Promise<void> {
   using limit = deadline(call.clock, cleanupMs, 'removing the copies for a commit');
-  const bucket = call.bucket.withSignal(limit.signal);
-  const allowed = new Set<string>();
-  for await (const { key } of objectsBelow(bucket, prefix))
-    if (await call.may('s3:DeleteObject', key)) allowed.add(key);
-  await purgeBelow(bucket, prefix, ({ key }) => allowed.has(key));
+  await purgeBelow(call.bucket.withSignal(limit.signal), prefix, ({ key }) => removable.has(key));
 }
 
 export const publishRoute: Route = {

@@ -8,6 +8,7 @@ import { TestSite } from '../../support/joined-sites.ts';
 import { runCommand } from '../../support/run-command.ts';
 import { keysOf, readerOf } from './mirror-site.ts';
 import { model } from './read-requests.ts';
+import { setFormatLevel } from './stored-state.ts';
 import { lines, Uploader } from './uploader.ts';
 
 vi.setConfig({ testTimeout: 30_000 });
@@ -51,6 +52,22 @@ test('a folder becomes one commit of a private repository, and no file passes th
 
   expect((await cp('-r', sandbox.url(), 'hf://team/model')).lines.at(-2)).toMatchObject({ commit: revision?.commit });
   expect((await cp('-r', sandbox.url(), 'hf://team/model', '--public')).err).toContain('is private');
+});
+
+test('a folder of many files is stored once, and a later commit shares it', async () => {
+  const many = Object.fromEntries(Array.from({ length: 510 }, (_, at) => [`data/${at}`, `${at}`]));
+  await using sandbox = await start({ ...many, binary: 'a\0b' });
+  const { cp, hub, client } = sandbox;
+  await setFormatLevel(sandbox.api.storage.kv);
+  expect(await cp('-r', sandbox.url(), 'hf://team/model')).toMatchObject({ err: '', code: 0 });
+  await cp(sandbox.url('binary'), 'hf://team/model/other');
+  const texts = ['data/7', 'binary', 'other'].map(async (path) =>
+    (await hub.fetch(`/team/model/resolve/main/${path}`)).text(),
+  );
+  expect(await Promise.all(texts)).toEqual(['7', 'a\0b', 'a\0b']);
+  const [page] = await Array.fromAsync(client.list('bucket', { prefix: 'private/' }));
+  const countOf = (text: string) => page?.objects.filter(({ key }) => key.includes(text)).length;
+  expect([countOf('/.files/'), countOf('/incoming/')]).toEqual([512, 0]);
 });
 
 test('a file, a subfolder, a new branch, filters and a public data set', async () => {
@@ -129,6 +146,22 @@ test('the route commits only a whole folder, and only files that the sender may 
   expect(await publish(sandbox.hub, 2)).toContain('has 1 files instead of 2');
   expect(await publish(Uploader.of(sandbox.api, key), 1)).toContain('needs s3:GetObject');
   expect([(await sandbox.hub.read())?.files, await sandbox.keysWith('incoming')]).toEqual([{}, []]);
+});
+
+test('the server removes the copies if the client goes away', async () => {
+  await using sandbox = await start({});
+  const { hub, client, keysWith } = sandbox;
+  await hub.create();
+  const [folder, count, bytes] = ['f'.repeat(16), 200, 16 * MiB];
+  const etag = await client.put(sandbox.object('large'), randomBytes(bytes));
+  const source = { ...sandbox.object('large'), etag, bytes };
+  for (let at = 0; at < count; at++)
+    await client.copy(source, { bucket: 'bucket', key: `${stagingPrefix(model, folder)}${at}` }, {});
+  const body = JSON.stringify({ folder, files: count, summary: 'Publish' });
+  const reply = await hub.fetch('/api/models/team/model/publish/main', { method: 'POST', body });
+  await reply.body?.cancel();
+  await expect.poll(async () => (await keysWith('copies/')).length, { timeout: 8000 }).toBe(0);
+  expect((await hub.read())?.files).toEqual({});
 });
 
 test('no file is replaced below a last file that only the repository has', async () => {

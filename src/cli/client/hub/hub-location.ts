@@ -14,19 +14,23 @@ export const revisionForm = '[datasets/|kernels/]NAMESPACE/NAME[@REVISION]';
  * The syntax is that of `HfFileSystem` in huggingface_hub: a slash in a revision is written as `%2F`, except in
  * `refs/pr/NUMBER` and `refs/convert/NAME`.
  */
-const pattern =
-  /^(?:hf:\/\/)?(?:models\/)?((?:datasets\/|kernels\/)?[^/@]+(?:\/[^/@]+)?)(?:@(refs\/(?:pr|convert)\/[^/]+|[^/]+))?(?:\/(.*))?$/s;
+const pattern = /^((?:datasets\/|kernels\/)?[^/@]+(?:\/[^/@]+)?)(?:@(refs\/(?:pr|convert)\/[^/]+|[^/]+))?(?:\/(.*))?$/s;
 
 export function parseHubLocation(text: string): HubLocation {
-  const [, repository = '', revision, path = ''] = pattern.exec(text) ?? [];
+  const [, repository = '', revision, path = ''] = pattern.exec(withoutScheme(text)) ?? [];
   const name = parseName(repository) ?? refuse(text, `hf://${revisionForm}[/PATH]`);
   return { ...name, revision: revision?.replaceAll(/%2F/gi, '/'), path };
 }
 
 /** Parses a name without a path, in which a revision may therefore contain slashes. */
 export function parseRevisionName(text: string): Omit<HubLocation, 'path'> {
-  const [, repository = '', revision] = /^(?:hf:\/\/)?(?:models\/)?([^@]*)(?:@(.+))?$/s.exec(text) ?? [];
+  const [, repository = '', revision] = /^([^@]*)(?:@(.+))?$/s.exec(withoutScheme(text)) ?? [];
   return { ...(parseName(repository) ?? refuse(text, revisionForm)), revision: revision?.replaceAll(/%2F/gi, '/') };
+}
+
+/** As in huggingface_hub, the type of a model may be spelled out. */
+function withoutScheme(text: string): string {
+  return text.replace(/^(?:hf:\/\/)?(?:models\/)?/, '');
 }
 
 function refuse(text: string, form: string): never {
