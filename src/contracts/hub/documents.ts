@@ -89,6 +89,8 @@ const repositorySchema = v.looseObject({
   createdAt: time,
   /** The URL of the hub that this repository mirrors. Clients cannot commit to a mirror. */
   upstream: v.optional(v.string()),
+  /** The URL of the hub from which an import has taken over this repository. */
+  importedFrom: v.optional(v.string()),
   /** Set if the upstream knows this name only as another name of a repository. */
   aliasOf: v.optional(v.pipe(v.string(), v.check(isRepositoryId))),
   /** Set if the upstream serves the files only to those who have accepted its terms. */

@@ -151,9 +151,9 @@ export class HubBucket {
   }
 
   /** Outside a mirror, all files and lists of the commit must be stored before this call. */
-  async writeCommit(place: RepositoryPlace, commit: CommitDocument): Promise<void> {
+  async writeCommit(place: RepositoryPlace, commit: CommitDocument, condition?: WriteCondition): Promise<void> {
     const json = commit.files === undefined ? [JSON.stringify(commit)] : objectPieces(commit, 'files', commit.files);
-    await this.#writeJson(commitKey(place, commit.id), json, maxDocumentBytes);
+    await this.#writeJson(commitKey(place, commit.id), json, maxDocumentBytes, condition);
   }
 
   /** Records that the prefix of a commit is complete. Resolves with false if the commit has no document. */

@@ -70,6 +70,23 @@ test('a history of several pages is complete, and --depth cuts it', async () => 
   expect(await local.read(world.second)).toBeUndefined();
 });
 
+test('a repository of many files is imported, and keeps them after a commit and a prune', async () => {
+  await using world = await start();
+  const { upstream, run, local, site, reader } = world;
+  await upstream.add('team/wide', Object.fromEntries(Array.from({ length: 510 }, (_, at) => [`${at}`, `${at % 3}`])));
+  expect((await run('hub import team/wide')).last).toMatchObject({ files: 510 });
+  const body = [{ key: 'header', value: { summary: 'Ours' } }, lines.file('c', 'ours')].map((line) =>
+    JSON.stringify(line),
+  );
+  expect((await local.send('POST', '/api/models/team/wide/commit/main', body.join('\n'))).status).toBe(200);
+  expect((await run('hub prune team/wide --keep 0 --yes')).code).toBe(0);
+  expect(await keysOf(site.client(), 'models/team/wide/.files/')).toHaveLength(511);
+  expect([await reader.text('team/wide/resolve/main/509'), await reader.text('team/wide/resolve/main/c')]).toEqual([
+    '2',
+    'ours',
+  ]);
+});
+
 test('a tag with a message is resolved as clients do, and its history is not listed again', async () => {
   await using world = await start();
   const { relay, run, local, first } = world;

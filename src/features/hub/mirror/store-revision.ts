@@ -1,10 +1,8 @@
 /** Writes the documents of a revision of the upstream: first the commit, then the repository, and last an alias. */
-import { encodeInSteps } from '../../../base/async/steps.ts';
-import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { objectPieces } from '../../../base/text/json.ts';
+import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { RevisionInfo } from '../../../clients/hub/answers.ts';
 import { refusalOf } from '../../../clients/hub/failure.ts';
-import { type Commit, maxDocumentBytes, type RepositoryDocument } from '../../../contracts/hub/documents.ts';
+import type { Commit, RepositoryDocument } from '../../../contracts/hub/documents.ts';
 import {
   abbreviates,
   commitKey,
@@ -13,10 +11,8 @@ import {
   type RepositoryPlace,
 } from '../../../contracts/hub/layout.ts';
 import { namespaceOf } from '../../../contracts/hub/namespaces.ts';
-import type { WriteCondition } from '../../../store/object/store.ts';
 import { removeCommit } from '../changes/removal.ts';
-import { hubError } from '../errors.ts';
-import { bodyOf, type HubBucket } from '../hub-bucket.ts';
+import { type HubBucket, isWritten } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
 import type { MirrorContext } from './context.ts';
 import { isMirror, type MirroredCommit, type RevisionName } from './contract.ts';
@@ -78,25 +74,14 @@ export async function storeRevision(
 
 /** An import may have written the same commit meanwhile, with its parent and its message. */
 async function addCommit(bucket: HubBucket, place: RepositoryPlace, commit: Commit): Promise<void> {
-  await writeCommitIf(bucket, place, commit, { ifNoneMatch: '*' });
+  await isWritten(bucket.writeCommit(place, commit, { ifNoneMatch: '*' }));
 }
 
 async function changeDetails(bucket: HubBucket, place: RepositoryPlace, info: RevisionInfo): Promise<void> {
   const { etag } = await bucket.store.head(bucket.name, commitKey(place, info.commit), bucket.options);
   const commit = await bucket.readCommit(place, info.commit);
   if (commit !== undefined)
-    await writeCommitIf(bucket, place, { ...commit, details: info.details }, { ifMatch: [etag] });
-}
-
-/** Writes nothing if the condition fails. */
-async function writeCommitIf(bucket: HubBucket, place: RepositoryPlace, commit: Commit, condition: WriteCondition) {
-  const bytes = await encodeInSteps(objectPieces(commit, 'files', commit.files));
-  if (bytes.byteLength > maxDocumentBytes)
-    throw hubError('TooLarge', `The list of the files of ${place.id} would exceed ${maxDocumentBytes} bytes`);
-  const object = { body: bodyOf(bytes), headers: { contentType: 'application/json', metadata: {} } };
-  await bucket.store
-    .put(bucket.name, commitKey(place, commit.id), object, { ...bucket.options, condition })
-    .catch((error: unknown) => (isCopysetError(error, 'precondition_failed') ? undefined : Promise.reject(error)));
+    await isWritten(bucket.writeCommit(place, { ...commit, details: info.details }, { ifMatch: [etag] }));
 }
 
 /** Nobody would fetch the files of a commit that has arrived after an import has made its repository local. */
