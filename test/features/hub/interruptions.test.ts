@@ -1,6 +1,7 @@
 /** Interrupts commits, tags, prunes and deletions at each of their calls of the store. */
 
 import { describe, expect, test } from 'vitest';
+import { CopysetError } from '../../../src/base/errors.ts';
 import type { RepositoryPlace } from '../../../src/contracts/hub/layout.ts';
 import { deleteRepository, prune } from '../../../src/features/hub/changes/discard.ts';
 import { moveRepository } from '../../../src/features/hub/changes/move.ts';
@@ -102,6 +103,18 @@ describe('the prefix of a commit that shares its files', () => {
   test('leaves nothing behind if the commit is pruned meanwhile', async () => {
     const replace = afterOther((other) => upload(other).then(() => prune(other, model, { keep: 0, dryRun: false })));
     for await (const { main, commits } of runs(fill, replace)) expect([main, commits.size]).toEqual([after, 1]);
+  });
+
+  test('leaves nothing behind if the commit is pruned meanwhile, and the client then disconnects', async () => {
+    const replace = (other: Writer) => upload(other).then(() => prune(other, model, { keep: 0, dryRun: false }));
+    const disconnect = new CopysetError('request.aborted', 'planted');
+    const interrupted = runs(fill, {
+      at: (call, { other, stop }) =>
+        replace(other)
+          .then(call)
+          .finally(() => stop.abort(disconnect)),
+    });
+    for await (const { main, commits } of interrupted) expect([main, commits.size]).toEqual([after, 1]);
   });
 
   test('arrives whole if a tag fills it during a move', async () => {

@@ -6,6 +6,7 @@
 import { filtering } from '../../../base/async/computation.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import { computeInSteps } from '../../../base/async/steps.ts';
+import { deadline } from '../../../base/clock.ts';
 import { perThread } from '../../../base/collections/per-thread.ts';
 import type { CopysetError } from '../../../base/errors.ts';
 import { KiB } from '../../../base/units.ts';
@@ -23,6 +24,8 @@ import type { Writer } from './repository.ts';
 import { fileIn } from './tree.ts';
 
 type Filler = Writer & Partial<Pick<HubCall, 'memory'>>;
+
+const cleanupMs = 60_000;
 
 /** All workers of a job ask for the same prefix at once, so they wait for the first one instead of copying again. */
 const running = perThread(() => new Map<string, Promise<void>>());
@@ -48,14 +51,17 @@ export async function fillPrefix(filler: Filler, place: RepositoryPlace, id: str
 }
 
 async function fillOrUndo(filler: Filler, place: RepositoryPlace, commit: Commit): Promise<void> {
-  const { bucket } = filler;
+  const { bucket, clock } = filler;
   try {
     await copyMissing(filler, place, commit);
     if (!(await bucket.markFilled(place, commit.id))) throw pruned(place, commit.id);
   } catch (error) {
+    // This outlasts the client, because the repository may have become private, and no later cleanup finds the copies.
+    using limit = deadline(clock, cleanupMs, 'removing the prefix of a pruned commit');
+    const detached = bucket.withSignal(limit.signal);
     // While the commit exists, its copies must stay, because another request may rely on them.
-    if ((await bucket.readCommitDocument(place, commit.id)) !== undefined) throw error;
-    await deleteBelow(bucket, revisionPrefix(place, commit.id));
+    if ((await detached.readCommitDocument(place, commit.id)) !== undefined) throw error;
+    await deleteBelow(detached, revisionPrefix(place, commit.id));
     throw pruned(place, commit.id);
   }
 }
