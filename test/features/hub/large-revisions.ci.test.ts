@@ -157,6 +157,15 @@ test.each(['list', 'commit'])('no shared file is removed while the %s of a branc
   expect([(await hub.remove()).status, await hub.api.keys()]).toEqual([200, []]);
 });
 
+test('no shared file is removed while a list lacks files of its commit', async () => {
+  await using hub = await startWithManyFiles();
+  const target = `/bucket/${listKey(model, folderOf(hub.first))}`;
+  const list = JSON.parse((await hub.api.get(target)).text) as { entries: object[] };
+  await hub.api.put(target, JSON.stringify({ ...list, entries: list.entries.slice(0, 100) }));
+  await expect(prune(writerOf(hub.store, {}), model, { keep: 0, dryRun: false })).rejects.toThrow('Restore that list');
+  expect(await objectsIn(hub.store, sharedPrefix(model))).toHaveLength(manyFiles.length + 1);
+});
+
 test('a lifecycle rule spares shared files and their lists', async () => {
   await using hub = await startWithManyFiles();
   const keys = await hub.api.keys();

@@ -4,6 +4,7 @@
  * whatever is unused at one moment stays unused, and can be deleted without a lock.
  */
 import { mapInSteps } from '../../../base/async/steps.ts';
+import { totalBytes } from '../../../contracts/hub/browse.ts';
 import { commitKey, folderOf, type RepositoryPlace } from '../../../contracts/hub/layout.ts';
 import { hubError } from '../errors.ts';
 import type { HubBucket, Repository } from '../hub-bucket.ts';
@@ -34,6 +35,12 @@ export async function findUses(bucket: HubBucket, place: RepositoryPlace): Promi
   const add = async (id: string) => {
     const commit = await bucket.readCommit(place, id);
     if (commit === undefined) return;
+    const { total, files } = commit;
+    // The files that a wrong list leaves out would be deleted, and restoring the list would not bring them back.
+    if (total !== undefined && (total.files !== files.length || total.bytes !== totalBytes(files))) {
+      const problem = `A list that s3://${bucket.name}/${commitKey(place, id)} names was changed over S3`;
+      throw hubError('FileDamaged', `${problem}, so no shared file is removed. Restore that list`);
+    }
     read.add(id);
     for (const { folder } of commit.lists ?? []) uses.lists.add(folder);
     await mapInSteps(commit.files, ({ folder, path }) => {
