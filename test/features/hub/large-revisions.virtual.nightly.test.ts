@@ -9,13 +9,13 @@ import { model } from './read-requests.ts';
 import { keysBelow } from './revisions-over-s3.ts';
 import { lines, manyFiles, Uploader } from './uploader.ts';
 
-function path(endpoint: string, { accessKeyId, secretAccessKey }: AccessKey, name: string) {
+function path(endpoint: string, { accessKeyId, secretAccessKey }: AccessKey, name: string, bucket = 'bucket') {
   const environment = {
     AWS_ENDPOINT_URL: endpoint,
     AWS_ACCESS_KEY_ID: accessKeyId,
     AWS_SECRET_ACCESS_KEY: secretAccessKey,
   };
-  return runWithText(['hub', 'path', name, '--bucket', 'bucket'], environment, false);
+  return runWithText(['hub', 'path', name, '--bucket', bucket], environment, false);
 }
 
 test('hub path prints a prefix only when its site or edge has all files', { timeout: 300_000 }, async () => {
@@ -58,15 +58,27 @@ test('hub path prints a prefix only when its site or edge has all files', { time
     err: expect.stringContaining('use a tag'),
   });
   await hub.send('POST', 'tag/main', { tag: 'v1' });
-  await commit('last');
+  const last = await commit('last');
+  const fork = ['bucket', 'fork', 's3://bucket', 'frozen', '--read-only', '--dir', home.directory];
+  expect(await runWithText(fork)).toMatchObject({ code: 0 });
+  expect((await path(home.server.endpoint, reader, 'team/model@v1', 'frozen')).out).toBe(`s3://frozen/${tagged}\n`);
+  expect(await path(home.server.endpoint, reader, 'team/model', 'frozen')).toMatchObject({
+    out: '',
+    err: expect.stringContaining('is a read-only fork'),
+  });
   expect(await edge.run('warmup', 's3://bucket/models/team/model/.hub/')).toMatchObject({ code: 0 });
   await home.stop();
   expect((await path(atReplica, reader, 'team/model@v1')).out).toBe(`s3://bucket/${tagged}\n`);
   expect((await path(atEdge, edge.grant, 'team/model@v1')).out).toBe(`s3://bucket/${tagged}\n`);
   expect(await path(atReplica, reader, 'team/model')).toMatchObject({
     out: '',
-    err: expect.stringContaining('while the home is up'),
+    err: expect.stringContaining('copyset failover'),
   });
   const local = new Uploader(hubEndpoint(atReplica, 'bucket'), reader);
   expect(await (await local.fetch('/team/model/resolve/main/data/0')).text()).toBe('last');
+
+  const failover = ['failover', 'bucket', '--force', '--dir', replica.directory];
+  expect(await runWithText(failover)).toMatchObject({ code: 0 });
+  expect((await path(atReplica, reader, 'team/model')).out).toBe(`s3://bucket/${last}\n`);
+  expect(await keysBelow(replica.client(), last)).toHaveLength(manyFiles.length);
 });

@@ -1,6 +1,6 @@
 /** Makes the server fill the prefix of a large revision, for `copyset hub path`. */
 import { systemClock } from '../../../base/clock.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { CopysetError, type ErrorCode } from '../../../base/errors.ts';
 import type { CommandContext } from '../../../clients/terminal/command.ts';
 import { type BucketReader, readCommitDocument, type StoredRepository } from '../../../contracts/hub/browse.ts';
 import { type Commit, hasPrefix } from '../../../contracts/hub/documents.ts';
@@ -36,11 +36,16 @@ export async function fillPrefix(
   throw withHint(problem, 'run the command again when `copyset status` shows that this site or edge has caught up');
 }
 
+const remedies: Partial<Record<ErrorCode, string>> = {
+  'access.denied': 'use a tag, or run this command once with a key that may commit',
+  not_serving:
+    'use a tag, or read the files with `hf download`, or run this command again when the home answers. ' +
+    'If the home is lost, `copyset failover` takes over from it',
+};
+
 function explain(error: unknown): never {
-  if (!isCopysetError(error, 'access.denied') && !isCopysetError(error, 'not_serving')) throw error;
+  const remedy = error instanceof CopysetError ? remedies[error.code] : undefined;
+  if (remedy === undefined) throw error;
   const need = "a large revision gets its prefix at the bucket's home, when it is tagged or first asked for";
-  throw withHint(
-    error,
-    `${need}; use a tag, or run this command once with a key that may commit, while the home is up`,
-  );
+  throw withHint(error as CopysetError, `${need}; ${remedy}`);
 }
