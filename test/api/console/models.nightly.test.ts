@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { text } from 'node:stream/consumers';
 import { describe, expect, test } from 'vitest';
 import { repositoryKey, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
-import { lines, Uploader } from '../../features/hub/uploader.ts';
+import { lines, manyFiles, Uploader } from '../../features/hub/uploader.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { needsBrowser, noBrowser, useBrowser } from './browser.ts';
 import { markup, textOf } from './pages.ts';
@@ -78,5 +78,37 @@ describe.skipIf(noBrowser)(`the page Models${needsBrowser}`, () => {
     await narrow.page.getByRole('row', { name: /weights\.bin.*not fetched/ }).waitFor();
     await narrow.page.getByText(`copyset hub pull team/model@${commitOid}`).waitFor();
     if (process.env.CONSOLE_SCREENSHOTS) await narrow.review('models-mirror');
+  });
+
+  test('shows a large revision before and after its prefix is filled', async () => {
+    await using site = await TestSite.start('main', { adminListen: '127.0.0.1:0' });
+    await site.client().createBucket({ Bucket: 'hub' });
+    const hub = new Uploader(`${site.server.endpoint}/_hf/hub`, site.server.credentials);
+    await hub.create();
+    await hub.commit([...manyFiles, lines.file('README.md', 'A shared card')], { summary: 'Many files' });
+    const { commitOid } = (await hub.commit([lines.file('data/0', 'new'), lines.deletedFile('data/1')])).body;
+    await using visit = await browser.open(site.admin, site.server.credentials, '/models');
+    const { page } = visit;
+    await page.getByRole('link', { name: 'team/model' }).click();
+    const expectRevision = async (prefix: string) => {
+      await visit.section('Model card').getByText('A shared card').waitFor();
+      await visit.section('Files').getByText('1 changed, 1 removed').waitFor();
+      await page.getByText('The bucket is not replicated').waitFor();
+      await visit
+        .section('History')
+        .getByRole('row', { name: /Many files.*1\.\d+ Ki?B/i })
+        .waitFor();
+      await visit.section('Use this revision').getByText('S3 prefix').click();
+      await visit.section('Use this revision').getByText(prefix).waitFor();
+      const [download] = await Promise.all([
+        page.waitForEvent('download'),
+        page.getByLabel('Download data/10', { exact: true }).click(),
+      ]);
+      expect(await text(await download.createReadStream())).toBe('10');
+    };
+    await expectRevision(`copyset hub path team/model@${commitOid} --bucket hub`);
+    await hub.send('POST', 'tag/main', { tag: 'v1' });
+    await page.reload();
+    await expectRevision(`s3://hub/models/team/model/${commitOid}/`);
   });
 });
