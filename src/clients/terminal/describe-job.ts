@@ -14,7 +14,7 @@ export function fractionDone({ done, total }: JobProgress): number {
 export function describeProgress(progress: JobProgress): string {
   const { kind, volume, ofNode, bucket, state, total, etaMs, error, waitsFor } = progress;
   const subject = volume ?? ofNode ?? bucket;
-  const name = subject === undefined ? kind : `${kind} of ${subject}`;
+  const name = subject === undefined ? kind : `${kind} ${kind === 'fork' ? 'into' : 'of'} ${subject}`;
   if (state === 'failed') return `${name} failed: ${error ?? 'unknown reason'}`;
   if (state === 'done') return `${name} done: ${amountOf(progress)}`;
   const part = total === undefined || total === 0 ? '' : `, ${Math.floor(fractionDone(progress) * 100)} %`;

@@ -9,6 +9,7 @@ import { cmd, sh } from '../../base/shell.ts';
 import { nameForRestore } from '../../contracts/admin/backup-service.ts';
 import { checkBucketName, refuseReservedName } from '../../contracts/s3/names.ts';
 import { codeOfClass } from '../../contracts/storage/erasure-code.ts';
+import { dataSetsLevel } from '../../contracts/storage/format-level.ts';
 import { type BucketId, newId } from '../../contracts/storage/ids.ts';
 import {
   addBucket,
@@ -19,6 +20,7 @@ import {
   listBuckets,
   removePlaceholder,
 } from '../../store/catalog/buckets.ts';
+import { requireEnabledLevel } from '../../store/catalog/format-level.ts';
 import { setQuota } from '../../store/catalog/quotas.ts';
 import {
   type BucketRecord,
@@ -118,6 +120,7 @@ export async function openBucket(
   const { kv } = context;
   const { saved, name, url, snapshot, prefix } = task;
   checkBucketName(name);
+  if (saved.fork !== undefined) await requireEnabledLevel(kv, dataSetsLevel, `The fork ${saved.name}`, options);
   const restore = { url, snapshot, bucket: saved.name, prefix };
   const open = async (state: OpenedBucket['state']) => ({ bucket: await findBucket(kv, name, options), state });
   const original = await findOriginal(kv, saved, options);

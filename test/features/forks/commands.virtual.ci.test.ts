@@ -4,9 +4,11 @@ import { randomBytes } from 'node:crypto';
 import type { S3 } from '@aws-sdk/client-s3';
 import { expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
+import { readStore, storeCodec, storeKey } from '../../../src/store/catalog/records/store-entry.ts';
 import { freePort } from '../../../tools/engines/child.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { runCommand, runWithText } from '../../support/run-command.ts';
+import { withCatalog } from '../../support/stopped-catalog.ts';
 import { backup, startWithBackups } from '../backup/support.ts';
 
 const content = { 'train/a': 'first', 'train/b': 'second' };
@@ -181,4 +183,22 @@ test('a restored fork is still read-only and the same fork, unless only a part o
   expect(await forkOf('part')).toBeUndefined();
   expect(await contentOf(s3, 'whole')).toEqual(content);
   await expect(s3.deleteObject({ Bucket: 'whole', Key: 'train/a' })).rejects.toThrow('read-only');
+});
+
+test('an upgraded store neither makes nor restores a fork while earlier programs may still open it', async () => {
+  const { site, client: s3, create, url } = await startWithBackups();
+  const copyset = commandsOf(site);
+  await fill(s3);
+  await copyset('bucket fork s3://data/train/ frozen --read-only');
+  await create();
+  await site.stop();
+  await withCatalog(site.directory, async (kv) => {
+    const value = storeCodec.encode({ ...(await readStore(kv, {})).record, formatLevel: 14 });
+    await kv.commit({ put: [{ key: storeKey, value }] });
+  });
+  await site.start();
+  const lines = ['bucket fork s3://data second', `backup restore ${url} s3://frozen --into restored`];
+  for (const line of lines) expect(await copyset(line)).toEqual(refused('copyset format enable'));
+  await copyset('format enable');
+  for (const line of lines) expect(await copyset(line)).toMatchObject({ code: 0 });
 });

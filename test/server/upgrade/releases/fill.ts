@@ -16,6 +16,7 @@ export type Kept = {
   uploads: Upload[];
   roleArn?: string;
   hubToken?: string;
+  samplesToken?: string;
   lock?: { readonly token: number };
 };
 
@@ -255,7 +256,8 @@ const dataSets: Step = async (all, client, kept) => {
   const provenance = ['--data', 's3://frozen', '--note', 'loss=1.93'];
   await all.run('a', 'checkpoint', 'commit', 's3://runs/trained/step-1/', '--step', '1', ...provenance);
   await client.createBucket('samples');
-  const target = { hubUrl: `${all.endpoint('a')}/_hf/samples`, accessToken: kept.hubToken ?? '', repo };
+  kept.samplesToken = (await all.run<{ token: string }>('a', 'hub', 'token', 'samples')).token;
+  const target = { hubUrl: `${all.endpoint('a')}/_hf/samples`, accessToken: kept.samplesToken, repo };
   const upload = (paths: readonly string[]) =>
     uploadFiles({ ...target, useXet: false, files: paths.map((path) => ({ path, content: new Blob(['sample']) })) });
   await createRepo(target);

@@ -91,7 +91,8 @@ export class Viewer {
     const [method = '', target = ''] = line.split(' ');
     const body = method === 'PUT' ? Buffer.from('probe') : undefined;
     if (as === 'stranger' || as === 'hub') {
-      const token = as === 'hub' ? { authorization: `Bearer ${this.#kept.hubToken}` } : {};
+      const ofHub = target.startsWith('/_hf/samples/') ? this.#kept.samplesToken : this.#kept.hubToken;
+      const token = as === 'hub' ? { authorization: `Bearer ${ofHub}` } : {};
       const headers = Object.entries({ ...fields, ...token });
       return await client.ask({ method, target, headers, isUnsigned: true, ...(body && { body }) });
     }
