@@ -73,7 +73,7 @@ def commit(
     less than 99 % of the bytes of that one, unless it turns the run back, or `allow_smaller` or the run's rule allows
     that. It raises `LockLost` if `lock` has ended.
 
-    `data` names what the model was trained on: read-only forks as `s3://NAME`, and revisions as `hf://…@REVISION`.
+    `data` names what the model was trained on: read-only forks as `s3://NAME`, and revisions as `hf://…@TAG`.
     `notes` has texts or numbers, which are stored as text. Other data, or more than 2 KiB of notes, raise `Refused`.
 
     With `after`, the call returns a future at once, and commits when that save has succeeded. The future's `result()`

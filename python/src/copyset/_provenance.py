@@ -6,10 +6,6 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from ._attempts import patiently
-from ._checkpoints import progress_of
-from ._connection import connect, parse_url
-
 type DataUrls = str | Sequence[str] | None
 type Notes = Mapping[str, object] | None
 
@@ -49,16 +45,6 @@ class RunProvenance[State]:
         query_of(data, None if callable(notes) else notes)  # A mistake must show before the training begins.
         self.data = data
         self._notes = notes
-        self._is_pinned = not data
 
     def notes_at(self, state: State) -> Notes:
         return self._notes(state) if callable(self._notes) else self._notes
-
-    def pin(self, url: str, timeout: float) -> None:
-        """Takes over the data of the first commit, because a branch may move on while the job reads its old files."""
-        if self._is_pinned:
-            return
-        with connect(None, None, timeout) as connection:
-            progress = patiently(lambda: progress_of(connection, *parse_url(url)), timeout)
-        if named := progress.get("checkpoint", {}).get("data"):
-            self.data, self._is_pinned = [each["url"] for each in named], True

@@ -84,7 +84,7 @@ class CommitCallback(Checkpoint):
         try:
             if _in_rank_zero(trainer, prepare):
                 trainer.save_checkpoint(url, weights_only=False)  # This waits for all ranks.
-                _in_rank_zero(trainer, lambda: self._provenance.pin(save.commit(), self._timeout))
+                _in_rank_zero(trainer, save.commit)
             self.best_model_path = url
         except TooSmall as error:
             if trainer.is_global_zero:

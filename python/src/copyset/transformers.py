@@ -76,7 +76,7 @@ class CommitCallback(TrainerCallback):
             name = f"checkpoint-{step}"
             folder = os.path.join(args.output_dir, name)
             try:
-                url = upload(
+                upload(
                     folder,
                     self._run + name,
                     step=step,
@@ -86,7 +86,6 @@ class CommitCallback(TrainerCallback):
                     gather=gather_object,
                     timeout=self._timeout,
                 )
-                Group(gather_object, self._run).one(lambda: self._provenance.pin(url, self._timeout))
             except TooSmall as error:
                 if state.is_world_process_zero:
                     log_too_small(step, error)

@@ -89,7 +89,28 @@ async function findRevision(hub: RunReader, query: DataQuery & RevisionQuery): P
   if (query.wantsSites === true && document.upstream !== undefined)
     for await (const file of hub.files(revisionPrefix(place, id))) revision = Math.max(revision, file.revision);
   const data = { url: `hf://${query.repository}@${id}`, hub: bucket.name };
-  return { state: stateOf(bucket), data, sites: await findSites(context.kv, bucket, revision, call) };
+  const sites = await findSites(context.kv, bucket, revision, call);
+  return { state: stateOf(bucket), data, sites, problem: problemOfRevision(repository, query, id) };
+}
+
+/**
+ * A branch may have moved since the job read it, and only a tag keeps a commit from a prune or a squash. Nobody can tag
+ * a commit in a mirror, but the mirror can fetch it again.
+ */
+function problemOfRevision({ place, document }: Repository, query: RevisionQuery, id: string): string | undefined {
+  const { repository, revision } = query;
+  const given = `hf://${repository}@${printable(revision)}`;
+  const isMirror = document.upstream !== undefined;
+  const tagging = (commit: string) =>
+    cmd`hf repos tag create ${place.id} TAG --repo-type ${place.type.slice(0, -1)} --revision ${commit}`;
+  if (document.branches.some(({ name }) => name === revision || `refs/heads/${name}` === revision)) {
+    const advice = isMirror
+      ? `Train on a commit, and name that. The branch is now at hf://${repository}@${id}`
+      : `Run ${tagging(id)}, train on that tag, and name hf://${repository}@TAG`;
+    return `${given} is a branch, which can move, so a checkpoint cannot name it as its data. ${advice}`;
+  }
+  if (isMirror || document.tags.some(({ commit }) => commit === id)) return undefined;
+  return `${given} has no tag, so a prune or a squash would delete it. Run ${tagging(id)}, and commit again`;
 }
 
 type Repository = {

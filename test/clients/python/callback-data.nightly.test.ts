@@ -11,7 +11,7 @@ import { TestSite } from '../../support/joined-sites.ts';
 import { buildWheel } from './wheel.ts';
 
 await describePython('the trainers', trainersClient, ({ python }) => {
-  test('the callbacks record their notes, and the revision with which they began', async () => {
+  test('the callbacks record their data and notes, and refuse a branch before the first step', async () => {
     await using site = await TestSite.start('a');
     const folder = await mkdtemp(join(tmpdir(), 'copyset-callbacks-'));
     onTestFinished(() => rm(folder, { recursive: true }));

@@ -2,7 +2,6 @@
 
 import os
 import sys
-import uuid
 
 import copyset
 from copyset import lightning, transformers
@@ -12,14 +11,11 @@ from lightning.pytorch.demos.boring_classes import BoringModel
 from transformers import TrainerState, TrainingArguments
 
 os.chdir(sys.argv[1])
-main = "hf://datasets/team/texts@main"
 hub = HfApi(endpoint=os.environ["HF_ENDPOINT"])
 hub.create_repo("team/texts", repo_type="dataset")
-
-
-def move_branch():
-    file = {"path_or_fileobj": uuid.uuid4().hex.encode(), "path_in_repo": "text.txt"}
-    return f"hf://datasets/team/texts@{hub.upload_file(repo_id='team/texts', repo_type='dataset', **file).oid}"
+commit = hub.upload_file(repo_id="team/texts", repo_type="dataset", path_or_fileobj=b"text", path_in_repo="text.txt")
+hub.create_tag("team/texts", repo_type="dataset", tag="v1")
+main, tag, first = (f"hf://datasets/team/texts@{revision}" for revision in ("main", "v1", commit.oid))
 
 
 def provenance_of(run):
@@ -29,23 +25,27 @@ def provenance_of(run):
 class Logging(BoringModel):
     def training_step(self, batch, batch_idx):
         self.log("loss", 0.5)
-        move_branch()
         return super().training_step(batch, batch_idx)
 
 
-# The branch moves after the first commit of each callback, but a job goes on with the files that it began with.
-run, first = "s3://runs/lightning/", move_branch()
-saver = lightning.CommitCallback(run, every_n_train_steps=2, data=main, notes=lambda trainer: trainer.callback_metrics)
+trainer = Trainer(max_steps=2, callbacks=[lightning.CommitCallback("s3://runs/no/", every_n_train_steps=2, data=main)])
+try:
+    trainer.fit(Logging())
+except copyset.Refused as error:
+    assert "is a branch" in str(error), error
+assert trainer.global_step == 0
+
+run = "s3://runs/lightning/"
+saver = lightning.CommitCallback(run, every_n_train_steps=2, data=tag, notes=lambda trainer: trainer.callback_metrics)
 Trainer(max_steps=2, callbacks=[saver]).fit(Logging())
 assert provenance_of(run) == [([first], {"loss": "0.5"}), ([first], {})], provenance_of(run)
 
-run, first = "s3://runs/trainer/", move_branch()
-uploader = transformers.CommitCallback(run, data=[main], notes=lambda state: {"epoch": state.epoch})
+run = "s3://runs/trainer/"
+uploader = transformers.CommitCallback(run, data=[tag], notes=lambda state: {"epoch": state.epoch})
 for step in (1, 2):
     os.makedirs(f"output/checkpoint-{step}")
     with open(f"output/checkpoint-{step}/optimizer.pt", "w") as file:
         file.write("whole")
     uploader.on_save(TrainingArguments("output"), TrainerState(global_step=step, epoch=step / 2))
-    move_branch()
 assert provenance_of(run) == [([first], {"epoch": "1.0"}), ([first], {"epoch": "0.5"})], provenance_of(run)
 print("recorded")

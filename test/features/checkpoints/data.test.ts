@@ -100,33 +100,57 @@ test('a commit refuses data that can change, and bad notes', async () => {
   expect((await sandbox.commit('--note', `a=${'ü'.repeat(1023)}`)).code).toBe(0);
 });
 
-test('a revision is recorded by its commit id, and its removal is noticed', async () => {
+test('a commit names only a tagged revision, which no prune, squash or plain hub rm deletes', async () => {
   await using sandbox = await start();
   const hub = Uploader.of(sandbox.api);
   await hub.create({ private: true });
   const first = (await hub.commit([lines.file('a', '1')])).body.commitOid;
+  const naming = (revision: string) => sandbox.commit('--data', `hf://team/model@${revision}`);
+  const advice = `hf repos tag create team/model TAG --repo-type model --revision ${first}`;
+  for (const revision of ['main', first])
+    expect(await naming(revision)).toMatchObject({ code: 2, err: expect.stringContaining(advice) });
+  await hub.send('POST', 'tag/main', { tag: 'v1' });
+  for (const revision of ['main', 'refs/heads/main']) expect((await naming(revision)).err).toContain('is a branch');
   const data = [{ url: `hf://team/model@${first}`, hub: 'bucket', state: 'present' }];
-  expect((await sandbox.commit('--data', 'hf://team/model@main')).last).toMatchObject({ data });
+  expect((await naming('v1')).last).toMatchObject({ data });
   await hub.commit([lines.file('a', '2')]);
-  const again = await sandbox.commit('--data', `hf://team/model@${first.slice(0, 8)}`);
-  expect(again.last).toMatchObject({ data, isWritten: false });
+  expect((await naming(first.slice(0, 8))).last).toMatchObject({ data, isWritten: false });
   for (const revision of ['v9', 'f'.repeat(40)])
-    expect((await sandbox.commit('--data', `hf://team/model@${revision}`)).err).toContain('copyset hub ls team/model');
-  expect((await sandbox.run('wait', step)).code).toBe(0);
+    expect((await naming(revision)).err).toContain('copyset hub ls team/model');
 
-  await sandbox.run('hub', 'prune', 'team/model', '--bucket', 'bucket', '--keep', '0', '--yes');
+  const clean = (...args: string[]) => sandbox.run('hub', ...args, 'team/model', '--bucket', 'bucket', '--yes');
+  expect((await hub.send('POST', 'super-squash/main', {})).status).toBe(200);
+  expect((await clean('prune', '--keep', '0')).code).toBe(0);
+  expect(await clean('rm')).toMatchObject({ code: 2, err: expect.stringMatching(/may name: v1\..*--force/) });
+  expect((await sandbox.run('wait', step)).code).toBe(0);
+  expect((await hub.read(first))?.files).toEqual({ a: '1' });
+
+  expect((await clean('rm', '--force')).code).toBe(0);
   const latest = () => sandbox.run('checkpoint', 'latest', run, '--json');
   expect((await latest()).last).toMatchObject({ data: [{ state: 'missing' }] });
   const document = { bucket: 'bucket', key: 'private/models/team/model/.hub/repository.json' };
   await sandbox.client.put(document, Buffer.from('damaged'));
   expect(await latest()).toMatchObject({ code: 0, last: { data: [{ state: 'unknown' }] } });
+  expect((await clean('rm')).code).toBe(0);
+});
+
+test('a fork that is being restored is not present, and no wait or commit accepts it', async () => {
+  await using sandbox = await start();
+  await sandbox.commit('--data', 's3://train-v3');
+  const restore = { url: '/backup', snapshot: '0a', bucket: 'train-v3', prefix: '' };
+  await changeBucket(sandbox.api.storage.context.kv, 'train-v3', (bucket) => ({ ...bucket, restore }));
+  const { last } = await sandbox.run('checkpoint', 'latest', run, '--json');
+  expect(last).toMatchObject({ data: [{ state: 'incomplete' }] });
+  expect((await sandbox.run('wait', step, '--timeout', '1s')).code).toBe(3);
+  expect((await sandbox.commit('--data', 's3://train-v3')).err).toContain('still being filled');
 });
 
 test('a key learns nothing of data that it may not read, and cannot name it', async () => {
   await using sandbox = await start();
   const hub = Uploader.of(sandbox.api);
   await hub.create({ private: true });
-  await sandbox.commit('--data', 's3://train-v3', '--data', 'hf://team/model@main');
+  await hub.send('POST', 'tag/main', { tag: 'v1' });
+  await sandbox.commit('--data', 's3://train-v3', '--data', 'hf://team/model@v1');
   const states = async () => {
     const { data } = (await sandbox.run('checkpoint', 'latest', run, '--json')).last;
     return (data as { state: string }[]).map(({ state }) => state);

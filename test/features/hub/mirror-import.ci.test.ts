@@ -148,7 +148,7 @@ test('a push during the import is taken along, and so is a pinned commit of a de
   expect((await importing).last).toMatchObject({ commits: 6 });
   expect(await keysOf(site.client(), `models/team/model/${pinned}/`)).toHaveLength(3);
 
-  await run('hub rm team/model --yes');
+  await run('hub rm team/model --yes --force');
   const resumeAgain = relay.stallAfter(0);
   relay.requests.length = 0;
   const again = run('hub import team/model');

@@ -132,8 +132,9 @@ test('wait does not end while only the checkpoint is in the other site', async (
   const hub = new Uploader(hubEndpoint(east.server.endpoint, 'hub'), east.server.credentials);
   await hub.create();
   await hub.commit([lines.file('a', '1')]);
+  await hub.send('POST', 'tag/main', { tag: 'v1' });
   await east.client().putObject({ Bucket: 'runs', Key: 'llama/1.pt', Body: 'weights' });
-  await copyset(east, 'checkpoint commit s3://runs/llama/1.pt --step 1 --data hf://team/model@main');
+  await copyset(east, 'checkpoint commit s3://runs/llama/1.pt --step 1 --data hf://team/model@v1');
   expect(await copyset(east, 'wait s3://runs/llama/1.pt')).toMatchObject({ durableIn: ['east', 'west'] });
 
   // The repository's document publishes the revision, so the other site must have that document as it is now.
@@ -143,4 +144,50 @@ test('wait does not end while only the checkpoint is in the other site', async (
   expect(late).toMatchObject({ code: 3, err: expect.stringContaining('has its data in 1 of 2 sites') });
   await west.start();
   await copyset(east, 'wait s3://runs/llama/1.pt');
+});
+
+/** The run is in three sites with its home in east. The fork is made in the first of `ofData`. */
+async function startThree(...ofData: readonly ('east' | 'west' | 'north')[]) {
+  const sites = await startJoinedSites(['east', 'west', 'north']);
+  const [{ east }, home] = [sites, sites[ofData[0] ?? 'east']];
+  await east.client().createBucket({ Bucket: 'runs' });
+  await copyset(east, 'bucket replicate runs --sites east,west,north');
+  await home.client().createBucket({ Bucket: 'data' });
+  await home.client().putObject({ Bucket: 'data', Key: 'train/0', Body: 'sample' });
+  await copyset(home, `bucket replicate data --sites ${ofData.join()}`);
+  await copyset(home, 'bucket fork s3://data/train/ train-v3 --read-only');
+  await east.client().putObject({ Bucket: 'runs', Key: 'llama/1.pt', Body: 'weights' });
+  const commit = 'checkpoint commit s3://runs/llama/1.pt --step 1 --data s3://train-v3';
+  await expect
+    .poll(async () => (await attempt(east, commit)).last?.data, patiently)
+    .toMatchObject([{ state: 'present' }]);
+  return sites;
+}
+
+const waitAt = (site: TestSite, count: number) =>
+  attempt(site, `wait s3://runs/llama/1.pt --sites ${count} --timeout 30s`);
+
+test('of three sites, only those count that have both the checkpoint and its data', async () => {
+  await using sites = await startThree('east', 'north');
+  const { east, north } = sites;
+  expect(await waitAt(east, 2)).toMatchObject({ code: 0, last: { durableIn: ['east', 'north'] } });
+  expect(await waitAt(east, 3)).toMatchObject({ code: 2, err: expect.stringContaining('not replicated to site west') });
+  for (const site of [sites.west, north])
+    expect(await waitAt(site, 2)).toMatchObject({ code: 0, last: { durableIn: ['east', 'north'] } });
+
+  // The checkpoint reaches west, and the data is in north, but only east has both.
+  await north.stop();
+  await train(east, scratch, 1);
+  expect(await copyset(east, 'checkpoint latest s3://runs/llama/')).toMatchObject({ url: 's3://runs/llama/step-1/' });
+  expect((await attempt(east, 'wait s3://runs/llama/step-1/ --sites 2 --timeout 10s')).code).toBe(3);
+});
+
+test('data with another home counts in that home and in the home of the run', async () => {
+  await using sites = await startThree('west', 'east', 'north');
+  for (const site of [sites.east, sites.west, sites.north])
+    expect(await waitAt(site, 2)).toMatchObject({ code: 0, last: { durableIn: ['east', 'west'] } });
+  expect(await waitAt(sites.east, 3)).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('the same home as the run'),
+  });
 });

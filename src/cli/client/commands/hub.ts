@@ -112,7 +112,7 @@ const rm = defineCommand({
   name: 'hub rm',
   text: 'delete a repository with all its revisions, if you confirm',
   arguments: [repositoryArgument],
-  options: ['yes', ...hubOptionNames],
+  options: ['yes', 'force', ...hubOptionNames],
   question: () => 'Delete it?',
   async *atStake(call, context) {
     yield await (await import('../hub/clean-up.ts')).readWholeRepository(call, context);

@@ -3,11 +3,11 @@
  * a confirmation they only show what they would delete, and return `notMet`, so that scripts notice.
  */
 
-import { CopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, needsForce } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
-import { type Column, printBytes, printTable } from '../../../clients/terminal/print.ts';
+import { type Column, printBytes, printLine, printTable } from '../../../clients/terminal/print.ts';
 import { findRepository, printName } from '../../../contracts/hub/browse.ts';
 import type { RepositoryName } from '../../../contracts/hub/layout.ts';
 import type { PruneRequest, PruneResult } from '../../../contracts/hub/prune.ts';
@@ -84,9 +84,30 @@ export async function readWholeRepository(call: Call<HubOptionName>, context: Co
   return await requireRepository(readerOf(client, parseBucket(call.options.repositoryBucket)), repository);
 }
 
-export async function removeRepository(call: Call<HubOptionName | 'yes'>, context: CommandContext): Promise<ExitCode> {
+const maxNamedTags = 10;
+
+/** A checkpoint can name only a tagged revision, and may be in another site or belong to another tenant. */
+async function refuseIfTagged(call: Call<HubOptionName>, context: CommandContext): Promise<void> {
+  // The deletion of a damaged or half-deleted repository must remain possible.
+  const found = await readWholeRepository(call, context).catch((error: unknown) =>
+    isCopysetError(error, 'not_found', 'format.damaged') ? undefined : Promise.reject(error),
+  );
+  const { tags = [], upstream } = found?.document ?? {};
+  if (found === undefined || tags.length === 0 || upstream !== undefined) return;
+  const names = tags.slice(0, maxNamedTags).map(({ name }) => printLine(name));
+  const list = `${names.join(', ')}${tags.length > names.length ? ` and ${tags.length - names.length} more` : ''}`;
+  throw needsForce([
+    `${printName(found)} has ${counted(tags.length, 'tag')}, which checkpoints and jobs may name: ${list}.`,
+  ]);
+}
+
+export async function removeRepository(
+  call: Call<HubOptionName | 'yes' | 'force'>,
+  context: CommandContext,
+): Promise<ExitCode> {
   const repository = await wholeRepository(call, context);
   const shown = printName(repository);
+  if (!call.options.force) await refuseIfTagged(call, context);
   if (!call.options.yes) {
     await readWholeRepository(call, context);
     const plan = `This would delete ${shown} with all its revisions, which ${cmd`copyset hub ls ${shown}`} shows`;

@@ -30,7 +30,7 @@ function repeated(form: string): ValueType<readonly string[]> {
 export const machineLearningOptions = inTopic('Machine learning', {
   step: optional(integer(0, 10 ** 15 - 1), 'the training step that the checkpoint has saved'),
   trainingData: {
-    ...optional(repeated('URL'), 'the training data: a read-only fork, or hf://…@REVISION; repeat it for more'),
+    ...optional(repeated('URL'), 'the training data: a read-only fork, or hf://…@TAG; repeat it for more'),
     flag: 'data',
   },
   note: optional(repeated('NAME=TEXT'), 'a note such as `loss=1.93`, or `NAME=` to remove one; repeat it for more'),
