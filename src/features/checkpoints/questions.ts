@@ -15,6 +15,7 @@ import { parentFolder } from '../../contracts/checkpoints/last-files/names.ts';
 import { matchesRun } from '../../contracts/checkpoints/pattern.ts';
 import { changedRules, patternOf } from '../../contracts/checkpoints/rules.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
+import { refusePartialFork } from '../../store/catalog/forks.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { mayLackVersions } from '../../store/catalog/replicated.ts';
 import type { Checkpoints } from '../../store/object/checkpoint-contract.ts';
@@ -84,9 +85,10 @@ export function checkpointCalls(context: ObjectContext): Checkpoints {
   };
 }
 
-/** A replica that is being scanned may lack the newest commit. */
+/** A partial fork, or a replica that is being scanned, may lack the newest commit. */
 async function findWholeBucket({ kv }: ObjectContext, name: string, options: CallOptions): Promise<BucketRecord> {
   const { record } = await findBucket(kv, name, options);
+  refusePartialFork(record);
   if (!mayLackVersions(record)) return record;
   throw new CopysetError('site.not_home', `This site's copy of bucket ${name} is not complete; try again`);
 }

@@ -145,6 +145,20 @@ test('a fork that is being restored is not present, and no wait or commit accept
   expect((await sandbox.commit('--data', 's3://train-v3')).err).toContain('still being filled');
 });
 
+test('a partial fork answers no question about its checkpoints', async () => {
+  await using sandbox = await start();
+  await sandbox.setFork('data', { atMs: undefined });
+  for (const line of [
+    'checkpoint latest s3://data/run/',
+    'checkpoint ls s3://data/run/',
+    'wait s3://data/run/1/ --timeout 1s',
+    'checkpoint commit s3://data/run/1/ --step 1',
+  ])
+    expect
+      .soft(await sandbox.run(...line.split(' ')), line)
+      .toMatchObject({ code: 3, err: expect.stringContaining('a fork that is being filled') });
+});
+
 test('a key learns nothing of data that it may not read, and cannot name it', async () => {
   await using sandbox = await start();
   const hub = Uploader.of(sandbox.api);
