@@ -159,6 +159,15 @@ test('a partial fork answers no question about its checkpoints', async () => {
       .toMatchObject({ code: 3, err: expect.stringContaining('a fork that is being filled') });
 });
 
+test('a key for only the folder of a fork cannot name it, because it could not wait for it', async () => {
+  await using sandbox = await start();
+  await sandbox.usePolicy([...ownRun, allow(['s3:ListBucket', 's3:GetObject'], 'train-v3', 'train-v3/train/*')]);
+  expect((await sandbox.commit('--data', 's3://train-v3/train/')).err).toContain('for the whole bucket');
+  await sandbox.usePolicy([...ownRun, allow(['s3:ListBucket', 's3:GetObject'], 'train-v3', 'train-v3/*')]);
+  expect((await sandbox.commit('--data', 's3://train-v3/train/')).code).toBe(0);
+  expect((await sandbox.run('wait', step)).code).toBe(0);
+});
+
 test('a key learns nothing of data that it may not read, and cannot name it', async () => {
   await using sandbox = await start();
   const hub = Uploader.of(sandbox.api);

@@ -41,7 +41,9 @@ export async function resolveData(call: Request, urls: readonly string[], hub: s
     if (url.startsWith('hf://')) checkBucketName(hub);
     const found = await lookUp(call, { url, hub });
     if (found === undefined) {
-      const need = url.startsWith('hf://') ? `s3:GetObject for it in bucket ${hub}` : 's3:ListBucket and s3:GetObject';
+      const need = url.startsWith('hf://')
+        ? `s3:GetObject for it in bucket ${hub}`
+        : 's3:ListBucket and s3:GetObject for the whole bucket';
       throw s3Error('AccessDenied', `A checkpoint can name ${url} only if the access key has ${need}`);
     }
     if (!('data' in found) || found.problem !== undefined) throw s3Error('InvalidRequest', found.problem);
@@ -71,8 +73,9 @@ async function lookUp(call: Request, wanted: Wanted, wantsSites = false): Promis
 async function forkQuery(call: Request, { url, forkId }: Wanted): Promise<DataQuery | undefined> {
   const [, bucket, prefix = ''] = /^s3:\/\/([\w.-]{1,80})(?:\/(.*))?$/s.exec(url) ?? [];
   if (bucket === undefined) throw noData(url);
-  const listing = { action: 's3:ListBucket', resource: { bucket }, values: { 's3:prefix': prefix } } as const;
-  const allowed = await call.mayElsewhere([listing, reading(bucket, `${prefix}*`)]);
+  // A commit records the bucket without the prefix, so a key for only that prefix could never check its data again.
+  const listing = { action: 's3:ListBucket', resource: { bucket }, values: { 's3:prefix': '' } } as const;
+  const allowed = await call.mayElsewhere([listing, reading(bucket, '*')]);
   return allowed.includes(false) ? undefined : { bucket, prefix, forkId };
 }
 
@@ -98,7 +101,7 @@ function reading(bucket: string, key: string): ScopedPermission {
 function noData(url: string): Error {
   return s3Error(
     'InvalidRequest',
-    `${JSON.stringify(url)} is neither a fork, s3://NAME, nor a revision, hf://[datasets/]NAMESPACE/NAME@REVISION. ` +
+    `${JSON.stringify(url)} is neither a fork, s3://NAME, nor a revision, hf://[datasets/]NAMESPACE/NAME@TAG. ` +
       'To freeze a folder, run `copyset bucket fork s3://BUCKET/FOLDER/ NAME --read-only`',
   );
 }
