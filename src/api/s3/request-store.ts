@@ -58,8 +58,7 @@ export function checkpointsForRequest(
     latestCheckpoint: (bucket, run, options) => checkpoints.latestCheckpoint(bucket, run, bound(options)),
     checkpointProgress: (bucket, path, options) => checkpoints.checkpointProgress(bucket, path, bound(options)),
     commitCheckpoint: (bucket, request, options) => checkpoints.commitCheckpoint(bucket, request, bound(options)),
-    // Data is in other buckets, so the operation checks the sender's permissions before and after the call.
-    findData: checkpoints.findData,
+    findData: (query, options) => checkpoints.findData(query, bound(options)),
   };
 }
 

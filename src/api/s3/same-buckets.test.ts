@@ -86,9 +86,10 @@ test('every call that names a bucket checks its id', async () => {
     latestCheckpoint: () => checkpoints.latestCheckpoint(bucket, 'run/'),
     checkpointProgress: () => checkpoints.checkpointProgress(bucket, 'run/1/'),
     commitCheckpoint: () => checkpoints.commitCheckpoint(bucket, { path: 'run/1/', step: 1 }),
+    findData: () => checkpoints.findData({ bucket, prefix: '' }),
   };
   const wrapped = Object.entries({ ...store, ...checkpoints }).filter(
-    ([name, call]) => call !== Reflect.get({ ...shared, ...services.checkpoints }, name),
+    ([name, call]) => call !== Reflect.get(shared, name),
   );
   expect(Object.keys(calls)).toEqual(expect.arrayContaining(wrapped.map(([name]) => name)));
   for (const [name, call] of Object.entries(calls))

@@ -20,6 +20,7 @@ import {
   repositoryPrefix,
   revisionPrefix,
 } from '../../contracts/hub/layout.ts';
+import { type BucketCall, findBucket } from '../../store/catalog/buckets.ts';
 import { findCurrent } from '../../store/catalog/find-version.ts';
 import { listKeys } from '../../store/catalog/listing.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
@@ -32,8 +33,11 @@ import { readDurability } from './describe.ts';
 import { printable, RunReader } from './run-reader.ts';
 
 /** See `CheckpointCalls.findData`. */
-export async function findData(context: ObjectContext, query: DataQuery, { signal }: CallOptions): Promise<FoundData> {
+export async function findData(context: ObjectContext, query: DataQuery, options: BucketCall): Promise<FoundData> {
+  const { signal, bucketIds } = options;
   const stored = await readRecord(context.kv, bucketCodec, bucketKey(query.bucket), { signal });
+  // A hub may be in the run's bucket, which must still be the one for which the request was authorized.
+  if (bucketIds?.has(query.bucket)) await findBucket(context.kv, query.bucket, options);
   if (!('repository' in query)) return await findFork(context.kv, stored, query, { signal });
   const found = stored && (await findRevision(new RunReader(context, stored.record, '', { signal }), query));
   if (found !== undefined) return found;
