@@ -6,12 +6,13 @@ import {
   listCommits,
   presenceOf,
   readCommit,
+  readCommitDocument,
   readRepository,
   readRevision,
   repositoryRoots,
   type StoredRepository,
 } from '../../../src/contracts/hub/browse.ts';
-import { type Commit, fileKey } from '../../../src/contracts/hub/documents.ts';
+import { type Commit, type CommitDocument, fileKey } from '../../../src/contracts/hub/documents.ts';
 import { type RepositoryPlace, repositoryPrefix } from '../../../src/contracts/hub/layout.ts';
 import { type Cursor, headObject, type Listing, listObjects } from '../../api/objects.ts';
 import { isDenied } from '../../api/request.ts';
@@ -115,10 +116,11 @@ export function usePresence({ bucket, repository, commit }: Revision) {
 export function useHistory({ bucket, repository, commit }: Revision, count: number) {
   return useHub(bucket, ['history', repositoryPrefix(repository), commit.id, count], async (reader) => {
     const stored = repository.document.upstream === undefined ? [] : await listCommits(reader, repository);
-    const commits: Commit[] = [];
+    const commits: CommitDocument[] = [];
     let id: string | undefined = stored[0] ?? commit.id;
     while (id !== undefined && commits.length < count) {
-      const next: Commit | undefined = id === commit.id ? commit : await readCommit(reader, repository, id);
+      const next: CommitDocument | undefined =
+        id === commit.id ? commit : await readCommitDocument(reader, repository, id);
       if (next === undefined) return { commits, hasMore: false };
       commits.push(next);
       id = stored[commits.length] ?? next.parent;

@@ -4,7 +4,7 @@ import { useState } from 'react';
 import { Link } from 'wouter';
 import { printBytes, printLine } from '../../../src/clients/terminal/print.ts';
 import { printName, refsTo, totalBytes } from '../../../src/contracts/hub/browse.ts';
-import type { Commit } from '../../../src/contracts/hub/documents.ts';
+import type { CommitDocument } from '../../../src/contracts/hub/documents.ts';
 import { Ago, type Column, DataTable } from '../../ui/data.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { Named } from '../../ui/named.tsx';
@@ -17,7 +17,7 @@ export function History(revision: Revision) {
   const { bucket, repository } = revision;
   const [count, setCount] = useState(10);
   const history = useHistory(revision, count);
-  const title = (commit: Commit) => (
+  const title = (commit: CommitDocument) => (
     <Box miw="10rem">
       <Named detail={printLine([commit.id.slice(0, 8), commit.author].filter(Boolean).join(' by '))}>
         <Anchor
@@ -30,7 +30,7 @@ export function History(revision: Revision) {
       </Named>
     </Box>
   );
-  const refs = ({ id }: Commit) => (
+  const refs = ({ id }: CommitDocument) => (
     <Group gap={4} maw="16rem" style={{ overflow: 'hidden' }}>
       {[...new Set(refsTo(repository.document, id))].map((name) => (
         <Badge key={name} tone="accent">
@@ -39,10 +39,10 @@ export function History(revision: Revision) {
       ))}
     </Group>
   );
-  const columns: readonly Column<Commit>[] = [
+  const columns: readonly Column<CommitDocument>[] = [
     { head: 'Commit', cell: title },
     { head: 'Branches and tags', cell: refs },
-    { head: 'Size', cell: ({ files }) => printBytes(totalBytes(files)), right: true },
+    { head: 'Size', cell: ({ total, files = [] }) => printBytes(total?.bytes ?? totalBytes(files)), right: true },
     { head: 'Created', cell: ({ createdAt }) => <Ago ms={Date.parse(createdAt)} />, right: true },
   ];
   const more = history.data?.hasMore && (

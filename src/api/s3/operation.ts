@@ -72,6 +72,8 @@ export type Permission = {
   readonly moreValues?: ConditionValues;
   /** Set if only a policy can grant the permission, because the operation does not keep to the limits of ACLs. */
   readonly needsPolicy?: true;
+  /** Set if a grant for everybody is not enough. */
+  readonly needsOwnGrant?: true;
   /** Set if the permission is not needed in a bucket that ignores public ACLs. */
   readonly isForAclsOnly?: true;
 };

@@ -97,3 +97,10 @@ test('prefixes, delimiters, locks and checkpoints reveal no name either', async 
   for (const query of refused) expect((await anonymous(`?${query}`)).status).toBe(403);
   expect((await anonymous('?copyset-locks&prefix=models/')).text).toContain(published);
 });
+
+test('a copy that waits to be published in a public repository is not public yet', async () => {
+  const key = 'models/team/model/.hub/incoming/copies/0123456789abcdef/file';
+  await api.put(`/bucket/${key}`, 'content');
+  expect((await anonymous(`/${key}`)).status).toBe(403);
+  expect((await api.get(`/bucket/${key}`)).text).toBe('content');
+});

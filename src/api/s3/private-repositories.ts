@@ -4,7 +4,7 @@
  */
 
 import { memoize } from '../../base/collections/memoize.ts';
-import { isRevisionKey, privateRoots } from '../../contracts/hub/layout.ts';
+import { isRevisionKey, isStagedKey, privateRoots } from '../../contracts/hub/layout.ts';
 import type { Policy, Statement } from '../../contracts/policy/policy.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import type { VersionPage } from '../../store/object/store.ts';
@@ -16,7 +16,8 @@ function rootOf(name: string | undefined): string | undefined {
 }
 
 /** A repository that is made private leaves its old versions under its public keys, so those are closed as well. */
-export function isClosedToAnonymous({ resource: { key }, values }: ScopedPermission): boolean {
+export function isClosedToAnonymous({ resource: { key }, values, needsOwnGrant }: ScopedPermission): boolean {
+  if (needsOwnGrant || isStagedKey(key ?? '')) return true;
   const isVersionOfRepository = values['s3:VersionId'] !== undefined && isRevisionKey(key ?? '');
   return isVersionOfRepository || rootOf(key ?? values['s3:prefix']) !== undefined;
 }

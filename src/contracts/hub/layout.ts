@@ -129,6 +129,11 @@ export function isInRepository(key: string): boolean {
   return repositoryKeyStart.test(key);
 }
 
+/** Whether the key is that of a copy that waits to be published, and may yet be refused. */
+export function isStagedKey(key: string): boolean {
+  return isInRepository(key) && key.replace(repositoryKeyStart, '').startsWith('.hub/incoming/copies/');
+}
+
 /** Whether the key is that of a file of some revision. */
 export function isRevisionFileKey(key: string): boolean {
   return isInRepository(key) && /^(?:[0-9a-f]{40}|\.files\/[0-9a-f]{32})\//.test(key.replace(repositoryKeyStart, ''));

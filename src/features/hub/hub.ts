@@ -123,6 +123,7 @@ export class Hub implements HubApi {
         forwardToHome,
         beginChange: request.beginChange,
         may: (action, ...keys) => permissions.may(action, keys),
+        isOwnReader: (key) => permissions.isOwnReader(key),
         require: (action, ...keys) => permissions.require(action, keys),
         scopedToken: (scope, lifetimeMs) =>
           holder && scopedToken(holder, { bucket: name, scope, expiresAtMs: clock.wallMs() + lifetimeMs }),

@@ -69,6 +69,14 @@ export class Permissions {
     return (await this.#check(action, keys)) === undefined;
   }
 
+  /** See `HubCall.isOwnReader`. */
+  async isOwnReader(key: string): Promise<boolean> {
+    const { authorizer, bucket } = this.#deps;
+    const sender = { ...this.#sender, head: { ...this.#sender.head, method: 'GET' } };
+    const permission = { action: 's3:GetObject', resource: { bucket, key }, values: {}, needsOwnGrant: true } as const;
+    return (await authorizer.allows(sender, [permission], { signal: this.#request.signal }))[0] === true;
+  }
+
   /** See `HubCall.require`. */
   async require(action: HubAction, keys: readonly string[]): Promise<void> {
     const refusal = await this.#check(action, keys);

@@ -77,6 +77,8 @@ export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad' 
    * Anonymous clients may do nothing below `private/`, even if a policy makes the whole bucket public.
    */
   may(action: HubAction, ...keys: readonly string[]): Promise<boolean>;
+  /** Whether the sender may read this key for another reason than that everybody may. */
+  isOwnReader(key: string): Promise<boolean>;
   /** Rejects with status 403, or 401 for an anonymous sender, unless `may` is true. */
   require(action: HubAction, ...keys: readonly string[]): Promise<void>;
   /**

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { text } from 'node:stream/consumers';
 import { describe, expect, test } from 'vitest';
-import { repositoryKey, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
+import { folderOf, repositoryKey, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import { lines, manyFiles, Uploader } from '../../features/hub/uploader.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { needsBrowser, noBrowser, useBrowser } from './browser.ts';
@@ -86,9 +86,13 @@ describe.skipIf(noBrowser)(`the page Models${needsBrowser}`, () => {
     const hub = new Uploader(`${site.server.endpoint}/_hf/hub`, site.server.credentials);
     await hub.create();
     await hub.commit([...manyFiles, lines.file('README.md', 'A shared card')], { summary: 'Many files' });
+    const older = (await hub.commit([lines.file('data/2', 'older')])).body.commitOid;
+    await hub.commit([lines.file('data/2', 'newer')]);
     const { commitOid } = (await hub.commit([lines.file('data/0', 'new'), lines.deletedFile('data/1')])).body;
     await using visit = await browser.open(site.admin, site.server.credentials, '/models');
     const { page } = visit;
+    const asked: string[] = [];
+    page.on('request', (request) => asked.push(decodeURIComponent(request.url())));
     await page.getByRole('link', { name: 'team/model' }).click();
     const expectRevision = async (prefix: string) => {
       await visit.section('Model card').getByText('A shared card').waitFor();
@@ -107,6 +111,8 @@ describe.skipIf(noBrowser)(`the page Models${needsBrowser}`, () => {
       expect(await text(await download.createReadStream())).toBe('10');
     };
     await expectRevision(`copyset hub path team/model@${commitOid} --bucket hub`);
+    // The history needs only the documents of commits, and their lists can have megabytes.
+    expect(asked.filter((url) => url.includes(folderOf(older)))).toEqual([expect.stringContaining('/commits/')]);
     await hub.send('POST', 'tag/main', { tag: 'v1' });
     await page.reload();
     await expectRevision(`s3://hub/models/team/model/${commitOid}/`);

@@ -128,6 +128,17 @@ test('a policy for a file or for the prefix of a commit applies to shared files'
   ]);
 });
 
+test('a key that may read only what everybody may read fills no prefix', async () => {
+  await using hub = await startWithManyFiles();
+  await hub.api.put('/bucket?policy', publicPolicy(allow('s3:GetObject', '*')));
+  const tenant = Uploader.of(hub.api, await hub.api.createKey('tenant', [allow('s3:*', 'other/*')]));
+  expect([await hub.text('main/data/7', tenant), (await tenant.send('POST', 'fill-prefix/main')).status]).toEqual([
+    '7',
+    403,
+  ]);
+  expect(await objectsIn(hub.store, revisionPrefix(model, hub.second))).toEqual([]);
+});
+
 test('a full bucket refuses to fill a prefix, and a prune still frees the unused files', async () => {
   await using hub = await startWithManyFiles();
   const { kv } = hub.api.storage;

@@ -51,7 +51,10 @@ async function fillRevision(call: HubCall): Promise<Reply> {
   const reply = { commit: commit.id, prefix: revisionPrefix(repository, commit.id) };
   if (hasPrefix(commit)) return jsonReply(reply);
   const { identity } = call;
-  const isReader = identity.kind !== 'anonymous' && edgeOfKey(identity.accessKeyId) === undefined;
+  const isReader =
+    identity.kind !== 'anonymous' &&
+    edgeOfKey(identity.accessKeyId) === undefined &&
+    (await call.isOwnReader(repositoryKey(repository)));
   if (isReader && namedCommits(repository.document).includes(commit.id)) await call.beginChange();
   else await call.require('s3:PutObject', repositoryKey(repository));
   return await slowJsonReply(
