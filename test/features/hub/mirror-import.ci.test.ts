@@ -159,6 +159,20 @@ test('a push during the import is taken along, and so is a pinned commit of a de
   expect((await local.read())?.files.a).toBe('late');
 });
 
+test('a stored file that is replaced during the import is fetched again', async () => {
+  await using world = await start();
+  const { uploader, relay, run, local, site } = world;
+  expect((await run('hub pull team/model@v1')).code).toBe(0);
+  const resume = relay.stallAfter(0);
+  relay.requests.length = 0;
+  const importing = run('hub import team/model');
+  await vi.waitUntil(() => relay.downloads.length > 0, patiently);
+  await site.client().putObject({ Bucket: 'hub', Key: `models/team/model/${world.first}/weights`, Body: 'other' });
+  resume();
+  expect([(await importing).code, relay.downloads]).toEqual([0, expect.arrayContaining(['weights'])]);
+  expect(await everything(local)).toEqual(await everything(uploader));
+});
+
 test('a fetch that ends after the import does not delete its file', async () => {
   await using world = await start();
   const { relay, run, reader } = world;

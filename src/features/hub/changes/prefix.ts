@@ -12,7 +12,7 @@ import type { CopysetError } from '../../../base/errors.ts';
 import { KiB } from '../../../base/units.ts';
 import { type Commit, fileKey, type HubFile, hashOf, hasPrefix } from '../../../contracts/hub/documents.ts';
 import { hashMetadata, type RepositoryPlace, revisionPrefix } from '../../../contracts/hub/layout.ts';
-import type { ObjectInfo, WriteCondition } from '../../../store/object/store.ts';
+import type { CopyOptions, ObjectInfo } from '../../../store/object/store.ts';
 import { hubError } from '../errors.ts';
 import { type HubBucket, isWritten, orMissing } from '../hub-bucket.ts';
 import { objectsBelow } from '../listings.ts';
@@ -93,15 +93,15 @@ async function copyMissing({ bucket, require, memory }: Filler, place: Repositor
   await eachBounded(missing, inParallel, copy, bucket.options);
 }
 
-type Copy = { readonly source: string; readonly key: string; readonly condition?: WriteCondition | undefined };
+type Copy = Pick<CopyOptions, 'condition' | 'headers'> & { readonly source: string; readonly key: string };
 
 /** Resolves with false if the source is missing. Rejects with status 500 if it is not this file. */
-export async function copyFile(bucket: HubBucket, file: HubFile, { source, key, condition }: Copy): Promise<boolean> {
+export async function copyFile(bucket: HubBucket, file: HubFile, { source, key, ...more }: Copy): Promise<boolean> {
   const check = ({ bytes, headers }: ObjectInfo) => {
     if (bytes !== file.size || headers.metadata[hashMetadata] !== hashOf(file)) throw damagedFile(bucket, source);
   };
   const from = { bucket: bucket.name, key: source, condition: check };
-  const copying = bucket.store.copy(from, { bucket: bucket.name, key }, { ...bucket.options, condition });
+  const copying = bucket.store.copy(from, { bucket: bucket.name, key }, { ...bucket.options, ...more });
   return (await orMissing(copying)) !== undefined;
 }
 

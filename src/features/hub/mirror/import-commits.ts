@@ -10,18 +10,18 @@ import { printName } from '../../../contracts/hub/browse.ts';
 import { type Commit, type HubFile, hashOf, maxFiles } from '../../../contracts/hub/documents.ts';
 import type { ImportProgress } from '../../../contracts/hub/intake.ts';
 import { commitKey, hashMetadata, type RepositoryPlace, revisionPrefix } from '../../../contracts/hub/layout.ts';
+import { bytesPerFile } from '../changes/memory.ts';
+import { copyFile } from '../changes/prefix.ts';
 import { inParallel } from '../changes/removal.ts';
 import { hubError } from '../errors.ts';
 import { objectsBelow } from '../listings.ts';
 import type { HubCall } from '../route.ts';
 import { askMirror } from './contract.ts';
 import type { PastCommit } from './history.ts';
-import { copyFile, missingFiles } from './stored-files.ts';
+import { missingFiles } from './stored-files.ts';
 
 /** This is the share of the mirror's slots that one access key has. */
 const fetchesAtOnce = { ...inParallel, atOnce: 8 };
-/** This is about the size of a file's entry in a commit. */
-const bytesPerFile = 256;
 
 export class ImportedCommits {
   /** The bytes that have been fetched, or that a dry run would have fetched. */
@@ -101,7 +101,7 @@ export class ImportedCommits {
     const call = this.#call;
     const [source, key] = [this.#sources.get(hashOf(file)), revisionPrefix(this.#place, commit) + file.path];
     await call.require('s3:PutObject', key);
-    const unlessChanged = (error: unknown) => (isCopysetError(error, 'conflict') ? false : Promise.reject(error));
+    const unlessChanged = (error: unknown) => (isCopysetError(error, 'format.damaged') ? false : Promise.reject(error));
     const isReadable = source !== undefined && (await call.may('s3:GetObject', source));
     if (isReadable && (await copyFile(call.bucket, file, { source, key }).catch(unlessChanged)))
       this.#sources.set(hashOf(file), key);

@@ -10,6 +10,7 @@ import { type Commit, hashOf } from '../../../contracts/hub/documents.ts';
 import { commitsPrefix, hashMetadata, isCommitId } from '../../../contracts/hub/layout.ts';
 import type { Fence } from '../../../store/object/app-lock-contract.ts';
 import type { CompletedPart, ObjectHeaders, UploadPath } from '../../../store/object/store.ts';
+import { copyFile } from '../changes/prefix.ts';
 import { bodyOf, type HubBucket, orMissing } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
 import { watchHeader } from '../part-places.ts';
@@ -26,7 +27,6 @@ import {
   partBytesOf,
   partEnd,
 } from './parts.ts';
-import { copyFile } from './stored-files.ts';
 
 /** A file up to this size is verified before any client gets a byte of it. */
 export const maxSmallBytes = MiB;
@@ -98,7 +98,7 @@ async function copyEqualFile(bucket: HubBucket, task: Storing): Promise<boolean>
       const source = { place, commit: id, file: { ...file, path: equal.path } };
       if (!(await isStored(bucket, source))) continue;
       const writing = { headers: headersOf(task), condition: fence && { fence } };
-      if (await copyFile(bucket, file, { source: keyOf(source), key: keyOf(task) }, writing)) return true;
+      if (await copyFile(bucket, file, { source: keyOf(source), key: keyOf(task), ...writing })) return true;
     }
   }
   return false;
