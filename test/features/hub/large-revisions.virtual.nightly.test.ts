@@ -1,6 +1,7 @@
 /** Asks for the prefix of a large revision in a replica and at an edge. */
+import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
-import { hubEndpoint, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
+import { commitKey, hubEndpoint, revisionPrefix } from '../../../src/contracts/hub/layout.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { startJoinedSites } from '../../support/joined-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
@@ -8,6 +9,9 @@ import { TestEdge } from '../../support/test-edge.ts';
 import { model } from './read-requests.ts';
 import { keysBelow } from './revisions-over-s3.ts';
 import { lines, manyFiles, Uploader } from './uploader.ts';
+
+const Statement = [{ Effect: 'Allow', Action: ['s3:GetObject', 's3:ListBucket'], Resource: '*' }];
+const readerPolicy = JSON.stringify({ Version: '2012-10-17', Statement });
 
 function path(endpoint: string, { accessKeyId, secretAccessKey }: AccessKey, name: string, bucket = 'bucket') {
   const environment = {
@@ -23,11 +27,7 @@ test('hub path prints a prefix only when its site or edge has all files', { time
   const { home, replica } = sites;
   await home.client().createBucket({ Bucket: 'bucket' });
   await home.admin.replicateBucket({ bucket: 'bucket', sites: ['replica'] });
-  const Statement = [{ Effect: 'Allow', Action: ['s3:GetObject', 's3:ListBucket'], Resource: '*' }];
-  const reader = await home.admin.createKey({
-    name: 'reader',
-    policy: JSON.stringify({ Version: '2012-10-17', Statement }),
-  });
+  const reader = await home.admin.createKey({ name: 'reader', policy: readerPolicy });
   await using edge = await TestEdge.start(home.admin, 'near', ['bucket']);
   const hub = new Uploader(hubEndpoint(home.server.endpoint, 'bucket'), home.server.credentials);
   await hub.create();
@@ -81,4 +81,37 @@ test('hub path prints a prefix only when its site or edge has all files', { time
   expect(await runWithText(failover)).toMatchObject({ code: 0 });
   expect((await path(atReplica, reader, 'team/model')).out).toBe(`s3://bucket/${last}\n`);
   expect(await keysBelow(replica.client(), last)).toHaveLength(manyFiles.length);
+});
+
+test('a reader gets the prefix of a branch in a replica that lacks its newest commit', {
+  timeout: 300_000,
+}, async () => {
+  await using sites = await startJoinedSites(['home', 'replica']);
+  const { home, replica } = sites;
+  const s3 = home.client();
+  const limit = async (rate: string) =>
+    expect(await runWithText(['site', 'limit', 'replica', rate, '--dir', home.directory])).toMatchObject({ code: 0 });
+  await limit('1MiB');
+  await s3.createBucket({ Bucket: 'bucket' });
+  await home.admin.replicateBucket({ bucket: 'bucket', sites: ['replica'] });
+  const reader = await home.admin.createKey({ name: 'reader', policy: readerPolicy });
+  const hub = new Uploader(hubEndpoint(home.server.endpoint, 'bucket'), home.server.credentials);
+  const local = new Uploader(hubEndpoint(replica.server.endpoint, 'bucket'), reader);
+  const localHead = async () => (await local.send('GET', 'revision/main')).body.sha;
+  await hub.create();
+  const old = (await hub.commit(manyFiles)).body.commitOid;
+  await expect.poll(localHead, { timeout: 60_000 }).toBe(old);
+
+  // Changes arrive in order, so this object holds back the next commit.
+  await s3.putObject({ Bucket: 'bucket', Key: 'large', Body: randomBytes(30 * 2 ** 20) });
+  const head = (await hub.commit([lines.file('data/0', 'new')])).body.commitOid;
+  const printed = path(replica.server.endpoint, reader, 'team/model');
+  const document = async () =>
+    (await s3.getObject({ Bucket: 'bucket', Key: commitKey(model, head) })).Body?.transformToString();
+  await expect.poll(document, { timeout: 20_000 }).toContain('isFilled');
+  expect(await localHead()).toBe(old);
+  await limit('off');
+  const prefix = revisionPrefix(model, head);
+  expect(await printed).toEqual({ code: 0, out: `s3://bucket/${prefix}\n`, err: '' });
+  expect(await keysBelow(replica.client(), prefix)).toHaveLength(manyFiles.length);
 });

@@ -72,10 +72,11 @@ const path = defineCommand({
       const pull = `${cmd`copyset hub pull ${printName(repository)}@${commit.id} --bucket ${bucket}`} fetches them`;
       context.output.note(`warning: ${lack}; ${pull}`);
     }
-    if (!hasPrefix(commit))
-      await (await import('../hub/fill-prefix.ts')).fillPrefix(call, context, { reader, repository, commit });
-    const prefix = printS3Location({ bucket, key: revisionPrefix(repository, commit.id) });
-    printForShell(prefix, { prefix, commit: commit.id, missingFiles: missing?.length }, call, context);
+    const id = hasPrefix(commit)
+      ? commit.id
+      : await (await import('../hub/fill-prefix.ts')).fillPrefix(call, context, { reader, repository, commit });
+    const prefix = printS3Location({ bucket, key: revisionPrefix(repository, id) });
+    printForShell(prefix, { prefix, commit: id, missingFiles: missing?.length }, call, context);
     return exitCodes.ok;
   },
 });

@@ -7,6 +7,7 @@ import { type Commit, hasPrefix } from '../../../contracts/hub/documents.ts';
 import { withHint } from '../../common/report-error.ts';
 import type { Call } from '../options/table.ts';
 import { connectHub, type HubOptionName } from './connect-hub.ts';
+import { parseRevisionName } from './hub-location.ts';
 
 const pauseMs = 250;
 const maxWaitMs = 600_000;
@@ -14,22 +15,28 @@ const maxWaitMs = 600_000;
 type Revision = { readonly reader: BucketReader; readonly repository: StoredRepository; readonly commit: Commit };
 
 /**
- * Resolves when the site or the edge of `reader` has its prefix. Rejects with `timeout` if that
- * takes ten minutes longer than at the bucket's home, and with `not_found` if the commit is pruned.
+ * Resolves with the id of a commit when the site or the edge of `reader` has its prefix. That commit is newer than
+ * `commit` if the branch has moved at the bucket's home. Rejects with `timeout` if the prefix takes ten minutes longer
+ * than at the home, and with `not_found` if `commit` is pruned.
  */
 export async function fillPrefix(
   call: Call<HubOptionName>,
   context: CommandContext,
   { reader, repository, commit }: Revision,
-): Promise<void> {
+): Promise<string> {
   await using hub = await connectHub(call, context);
-  await hub.send('POST', `/api/${repository.type}/${repository.id}/fill-prefix/${commit.id}`).catch(explain);
+  // A key that only reads may ask only for a head, and a site that lags does not know which commit that is.
+  const revision = encodeURIComponent(parseRevisionName(call.args[0] ?? '').revision ?? 'main');
+  const reply = await hub
+    .send('POST', `/api/${repository.type}/${repository.id}/fill-prefix/${revision}`)
+    .catch(explain);
+  const { commit: id } = JSON.parse(reply) as { readonly commit: string };
   // Changes reach other sites and edges in order, so the mark in the document arrives after all files.
   for (let waitedMs = 0; waitedMs < maxWaitMs; waitedMs += pauseMs) {
-    const document = await readCommitDocument(reader, repository, commit.id);
-    if (document === undefined)
-      throw new CopysetError('not_found', `commit ${commit.id} has just been pruned or moved`);
-    if (hasPrefix(document)) return;
+    const document = await readCommitDocument(reader, repository, id);
+    if (document === undefined && id === commit.id)
+      throw new CopysetError('not_found', `commit ${id} has just been pruned or moved`);
+    if (document !== undefined && hasPrefix(document)) return id;
     await systemClock.sleep(pauseMs);
   }
   const problem = new CopysetError('timeout', "the prefix is complete at the bucket's home, but has not arrived here");
