@@ -7,6 +7,7 @@ import { text } from 'node:stream/consumers';
 import { expect, onTestFailed } from 'vitest';
 import { present } from '../../../../src/base/assert.ts';
 import { connectAdmin } from '../../../../src/clients/admin/client.ts';
+import type { BackupResult } from '../../../../src/contracts/admin/backup-service.ts';
 import { whole } from '../../../support/whole.ts';
 import { confirmDate, exampleOf, unpack } from '../baseline/examples.ts';
 import { hashFiles } from '../hash-files.ts';
@@ -140,8 +141,10 @@ export async function expectUpgrade(all: Deployment): Promise<void> {
   if (all.has('events')) await expectEvents(all, webhook.keys, record);
   if (others.length > 0) await expectReplication(all, record);
   if (views.restored !== undefined) {
-    await all.run('a', 'backup', 'create', ...backupOf(all));
-    await all.run('a', 'backup', 'verify', ...backupOf(all), ...masterKeyOf(all));
+    // An unpacked example is a copy of its store, so it may begin a new series.
+    const { result } = await all.run<{ result: BackupResult }>('a', 'backup', 'create', ...backupOf(all));
+    const series = present(result.snapshot?.series, 'the series of the new backup');
+    await all.run('a', 'backup', 'verify', ...backupOf(all), ...masterKeyOf(all), '--series', series);
   }
   expect(await all.run('a', 'scrub', '--deep')).not.toHaveProperty('findings');
   await expectHealthy(all, 'a', record);
