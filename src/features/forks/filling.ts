@@ -1,8 +1,8 @@
 /**
  * Fills a fork while clients keep writing to its source. See docs/design/forks.md for the proof.
  *
- * 1. Copy a page of the source's versions, and then replay the changes of the prefix from the change log. Repeat that.
- * 2. After the last page and its replay, the fork has exactly the versions that the source had at one revision.
+ * 1. Copy the source's versions in pages. Now and then, replay the changes of the prefix from the change log.
+ * 2. After the last page and one more replay, the fork has exactly the versions that the source had at one revision.
  * 3. Drop the old versions and the delete markers. They were needed because a delete can make any of them current.
  * 4. One commit makes the fork readable, and removes its cursor.
  *
@@ -35,6 +35,8 @@ import { findSource } from './source.ts';
 
 /** The job writes its cursor this often, which also shows that it is alive. */
 const renewEveryMs = 5_000;
+/** etcd takes longer to begin a read of its log than to copy a page, so a replay after each page would dominate. */
+const replayEveryMs = 1_000;
 /** With the record that ends a batch and the fork's own record, a commit stays within the catalog's limits. */
 const batchLimits = { entries: 90, bytes: 256 * KiB };
 const sortedVersion = versionCodec.only('key', 'isDeleteMarker', 'classId', 'tags');
@@ -101,16 +103,20 @@ export class Filling {
 
   /** Steps 1 and 2. Resolves with the fork's moment. */
   async #copyVersions(): Promise<number> {
-    let atMs = 0;
+    const { clock, stamps } = this.#context;
+    let replayedAtMs = clock.monotonicMs();
     // No replay may run between the read of a page and its commit, which could then bring back a deleted version.
     for await (const page of scanPages(this.#kv, this.#sourceRange, this.#call)) {
       // A full catalog refuses the writes to all buckets, so a fork gives up before that.
       if (this.#task.catalogShares?.isScarce === true) throw nearlyFull();
       await this.#apply(page);
       this.#job.advance(page.length);
-      atMs = this.#context.stamps.nowMs();
+      if (clock.monotonicMs() - replayedAtMs < replayEveryMs) continue;
       await this.#replay();
+      replayedAtMs = clock.monotonicMs();
     }
+    const atMs = stamps.nowMs();
+    await this.#replay();
     this.#job.expect(0);
     const { name, id } = this.#task.source;
     await findSource(this.#kv, name, { ...this.#call, bucketIds: new Map([[name, id]]) });

@@ -9,7 +9,7 @@ import { removeWhole } from '../../../src/features/forks/remove.ts';
 import { newFork } from '../../../src/features/forks/source.ts';
 import { addBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
 import { forkCursorName } from '../../../src/store/catalog/forks.ts';
-import { openCursor, removeCursor } from '../../../src/store/catalog/positions.ts';
+import { openCursor, removeCursor, trimChanges } from '../../../src/store/catalog/positions.ts';
 import { setQuota } from '../../../src/store/catalog/quotas.ts';
 import type { Fork } from '../../../src/store/catalog/records/bucket.ts';
 import { defaultJournalLimits } from '../../../src/store/kv/journal/options.ts';
@@ -63,7 +63,13 @@ async function fork(
   const from = (await context.kv.status()).revision;
   await openCursor(context.kv, cursor, { from });
   await addBucket(context.kv, record);
-  const interrupted = <T>(call: () => Promise<T>) => before(cursor).then(call);
+  // Each call takes long, so that the job replays between its pages and moves its cursor.
+  let nowMs = 0;
+  const clock = { ...context.clock, monotonicMs: () => nowMs };
+  const interrupted = <T>(call: () => Promise<T>) => {
+    nowMs += 500;
+    return before(cursor).then(call);
+  };
   const kv: Kv = {
     ...withCommit(context.kv, (commit) => interrupted(() => context.kv.commit(commit))),
     range: (query) => interrupted(() => context.kv.range({ ...query, limit: 4 })),
@@ -78,7 +84,7 @@ async function fork(
   };
   const jobs = new Jobs(context.clock);
   const run = jobs.start({ kind: 'fork', unit: 'records' }, async (job) => {
-    await new Filling({ ...context, kv }, task, job).run();
+    await new Filling({ ...context, kv, clock }, task, job).run();
   });
   await jobs.finished(run);
 }
@@ -113,6 +119,22 @@ test.each(seedsToRun(1, 12))('a fork is its source at one moment, and keeps its 
   const kept = (await store.listVersions('fork', { ...everything, after: undefined })).versions;
   expect(kept.map(({ versionId }) => versionId)).toEqual(forked.split(',').map(() => 'null'));
   expect(await listBlocks(storage)).toHaveLength(kept.length);
+});
+
+test('a slow job moves its cursor, so that the log can be trimmed, and still keeps its blocks', async () => {
+  const { storage, write } = await start(1);
+  for (const key of keys) await write(key);
+  const { revision: began } = await storage.kv.status();
+  const moments: string[] = [];
+  await fork(storage, async () => {
+    await write(`train/${moments.length % 9}`);
+    moments.push(await contentOf(storage, 'data', 'train/'));
+    await trimChanges(storage.kv, 0);
+    await collect(storage);
+  });
+  expect((await storage.kv.status()).trimmedTo).toBeGreaterThan(began);
+  await collect(storage);
+  expect(moments).toContain(await contentOf(storage, 'fork'));
 });
 
 test('a job whose cursor was removed commits nothing more', async () => {
