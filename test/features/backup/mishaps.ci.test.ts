@@ -11,7 +11,8 @@ import { noteDamage, verifySnapshot } from '../../../src/features/backup/verify.
 import { addBucket as addNewBucket, changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
 import { findCurrent } from '../../../src/store/catalog/find-version.ts';
 import { changeVersion } from '../../../src/store/catalog/versions.ts';
-import { Backups, stateOf } from './in-memory.ts';
+import { setFormatLevel } from '../hub/stored-state.ts';
+import { Backups, startStore, stateOf } from './in-memory.ts';
 
 const packsOf = async (backups: Backups) =>
   [...(await backups.fileSizes()).keys()].filter((n) => n.startsWith('packs/'));
@@ -44,6 +45,7 @@ test('a restored fork stays that fork only if it has all its objects', async () 
   const [pack = ''] = await packsOf(backups);
   await backups.put('b');
   const { kv, context } = backups.storage;
+  await setFormatLevel(kv);
   const fork = { id: '0123456789abcdef', bucket: 'data', prefix: '', atMs: 1, isReadOnly: true };
   await changeBucket(kv, 'runs', (bucket) => ({ ...bucket, fork }));
   const snapshot = await backups.backUp();
@@ -58,8 +60,10 @@ test('a restored fork stays that fork only if it has all its objects', async () 
   await expect(forkAfter('resumed', { addBucket, signal: stop.signal })).rejects.toThrow();
   const hint = expect.stringMatching(/delete the bucket with `copyset bucket rm resumed`$/);
   await expect(forkAfter('resumed', { prefix: 'a' })).rejects.toMatchObject({ details: { hint } });
-  const unfinished = await backups.restore(await backups.backUp(), { bucket: 'resumed' });
-  expect((await findBucket(unfinished.storage.kv, 'resumed')).record.fork).toBeUndefined();
+  const other = await startStore();
+  await setFormatLevel(other.kv);
+  await restoreObjects(backups.open(), await backups.backUp(), other.context, { bucket: 'resumed' });
+  expect((await findBucket(other.kv, 'resumed')).record.fork).toBeUndefined();
   expect(await forkAfter('resumed')).toEqual(fork);
 
   await backups.files.delete(pack, {});

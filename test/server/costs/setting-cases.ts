@@ -199,7 +199,8 @@ export const ruleCases: readonly Case[] = [
       await largestRepository(world);
       const path = await newBucket(world);
       await world.tenant.ask({ method: 'PUT', path: `${path}/1.pt`, body: 'x' });
-      const data = JSON.stringify(times(maxData, (at) => `hf://team/largest@${refName('tag', at)}`));
+      // Another case deletes the first tag.
+      const data = JSON.stringify(times(maxData, (at) => `hf://team/largest@${refName('tag', at + 1)}`));
       const notes = JSON.stringify({ a: '"'.repeat(maxNoteBytes - 1) });
       const query = { prefix: '1.pt', step: '1', data, notes, hub: (await hubBucket(world)).slice(1) };
       return { path, query, contains: ['"present"', 1] };
