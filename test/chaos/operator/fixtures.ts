@@ -5,6 +5,7 @@ import { mkdir, readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { isImportRecord } from '../../../src/cli/client/import/import-record.ts';
 import type { NewBucket } from '../../../src/contracts/admin/contract.ts';
+import { isRemovedWhole } from '../../../src/contracts/admin/fork-service.ts';
 import type { BlockCopies } from '../../../src/contracts/admin/object-data.ts';
 import { findText } from '../../support/client.ts';
 import { check, checkEqual, type Desk, uniqueName } from './desk.ts';
@@ -54,14 +55,20 @@ export function newBucketName(desk: Desk): string {
   const bucket = uniqueName();
   desk.lastly(async () => {
     const holders: Desk[] = [];
+    const ofFrozenForks = new Set<Desk>();
     for (const each of desk.inAllSites().filter(({ node }) => node.host.state === 'running')) {
       const listed = await each.node.admin.listBuckets({ prefix: bucket, limit: 1, withoutCounting: true }, each.call);
       if (listed[0]?.name !== bucket) continue;
       // The call fails for a bucket that was never replicated.
       await each.node.admin.stopReplicating({ bucket, force: true }, each.call).catch(() => undefined);
       holders.push(each);
+      if (listed[0].fork !== undefined && isRemovedWhole(listed[0].fork)) ofFrozenForks.add(each);
     }
     for (const each of holders) {
+      if (ofFrozenForks.has(each)) {
+        await each.run(`bucket rm ${bucket} --force`);
+        continue;
+      }
       for (const { key, versionId } of await listVersions(each, bucket))
         await each.request('DELETE', `${bucket}/${key}?versionId=${versionId}`);
       await each.request('DELETE', bucket);
