@@ -3,6 +3,7 @@ import type { Dispatcher } from 'undici';
 import { abortedError, anySignal, type CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, fromWire, type WireError } from '../../base/errors.ts';
+import { linesOf } from '../../base/text/json-line.ts';
 import type { AdminService, Nothing } from '../../contracts/admin/contract.ts';
 import { type OperationName, operationNames, operations } from '../../contracts/admin/operations.ts';
 import { endpointHeader, type Line, pathPrefix } from '../../contracts/admin/wire.ts';
@@ -74,18 +75,6 @@ async function* callForStream(call: Call, options: CallOptions): AsyncGenerator<
     throw new CopysetError('closed', `the server stopped before ${call.name} was finished`);
   } catch (error) {
     throw translate(error, call, options);
-  }
-}
-
-/** `node:readline` would throw the error with which undici ends a body that its reader has left. */
-async function* linesOf(body: Body): AsyncGenerator<string> {
-  const decoder = new TextDecoder();
-  let unfinished = '';
-  for await (const piece of body as AsyncIterable<Uint8Array>) {
-    const lines = decoder.decode(piece, { stream: true }).split('\n');
-    lines[0] = unfinished + lines[0];
-    unfinished = lines.pop() as string;
-    yield* lines;
   }
 }
 

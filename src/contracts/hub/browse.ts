@@ -12,7 +12,6 @@ import {
   type HubFile,
   hashOf,
   hasPrefix,
-  type ListEntry,
   parseCommit,
   parseRepository,
   parsingList,
@@ -24,7 +23,6 @@ import {
   commitsPrefix,
   hashMetadata,
   isRepositoryId,
-  listKey,
   noNamespace,
   type RepositoryName,
   type RepositoryPlace,
@@ -33,7 +31,7 @@ import {
   revisionPrefix,
   sharedPrefix,
 } from './layout.ts';
-import { filesOfLists, missingList } from './lists.ts';
+import { filesOfLists, readLists } from './lists.ts';
 
 type Listed = { readonly key: string; readonly bytes: number; readonly modifiedAtMs: number };
 export type ListedPage = { readonly folders: readonly string[]; readonly objects: readonly Listed[] };
@@ -127,16 +125,14 @@ export async function readCommit(
 ): Promise<Commit | undefined> {
   const document = await readCommitDocument(reader, place, id);
   if (document === undefined) return undefined;
-  const lists: ListEntry[][] = [];
-  for (const { folder } of document.lists ?? []) {
-    const key = listKey(place, folder);
-    const text = await reader.readText(key);
-    if (text !== undefined) lists.push(computeAtOnce(parsingList(text, key)));
-    // A prune deletes a commit before its lists.
-    else if ((await readCommitDocument(reader, place, id)) === undefined) return undefined;
-    else throw missingList(key);
-  }
-  return { ...document, files: document.files ?? computeAtOnce(filesOfLists(lists)) };
+  const lists = await readLists(place, document.lists, {
+    readList: async (key) => {
+      const text = await reader.readText(key);
+      return text === undefined ? undefined : computeAtOnce(parsingList(text, key));
+    },
+    readCommitAgain: () => readCommitDocument(reader, place, id),
+  });
+  return lists && { ...document, files: document.files ?? computeAtOnce(filesOfLists(lists)) };
 }
 
 /**

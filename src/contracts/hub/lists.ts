@@ -1,11 +1,12 @@
 /**
  * A large commit names a few lists, of which each overrides the earlier ones. A new commit keeps the large lists of its
  * parent, and merges the small ones with its own changes. So it reads a logarithmic number of lists, and a change is
- * written a logarithmic number of times. These functions have no side effects.
+ * written a logarithmic number of times.
  */
 import { type Computation, filtering } from '../../base/async/computation.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type HubFile, type ListEntry, maxDocumentBytes } from './documents.ts';
+import { type CommitDocument, type HubFile, type ListEntry, maxDocumentBytes } from './documents.ts';
+import { listKey, type RepositoryPlace } from './layout.ts';
 
 export function isFile(entry: ListEntry): entry is HubFile {
   return 'oid' in entry;
@@ -53,8 +54,34 @@ export function countKeptLists(lists: readonly { readonly bytes: number }[], cha
   return kept;
 }
 
-/** The error for a list that a stored commit names, and that the bucket lacks. */
-export function missingList(key: string): CopysetError {
+type ListReader = {
+  /** Resolves with undefined if the list is missing or may not be read. */
+  readList(key: string, maxBytes: number): Promise<ListEntry[] | undefined>;
+  readCommitAgain(): Promise<CommitDocument | undefined>;
+};
+
+/**
+ * Reads lists that a commit names. Resolves with undefined if the commit has been pruned, and otherwise rejects with
+ * `format.damaged` if a list is missing.
+ */
+export async function readLists(
+  place: RepositoryPlace,
+  named: CommitDocument['lists'],
+  reader: ListReader,
+): Promise<ListEntry[][] | undefined> {
+  const lists: ListEntry[][] = [];
+  for (const { folder, bytes } of named ?? []) {
+    const key = listKey(place, folder);
+    const list = await reader.readList(key, bytes);
+    if (list !== undefined) lists.push(list);
+    // A prune deletes a commit before its lists.
+    else if ((await reader.readCommitAgain()) === undefined) return undefined;
+    else throw missingList(key);
+  }
+  return lists;
+}
+
+function missingList(key: string): CopysetError {
   const problem = `${key} lists files of this commit, but it was deleted over S3 or may not be read`;
   return new CopysetError('format.damaged', `${problem}; restore it, or use a key that may read it`);
 }

@@ -1,13 +1,13 @@
 /**
  * Removes a fork with its objects. A read-only fork first becomes partial again, so that no client in any site reads
- * what is left of it. From then on it is like one whose filling has failed, and any node may finish its removal.
+ * its remaining objects. From then on it is like one whose filling has failed, and any node may finish its removal.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { allDone } from '../../base/async/promises.ts';
 import { CopysetError, needsForce, unlessNotFound } from '../../base/errors.ts';
 import type { JobProgress } from '../../base/jobs/job-progress.ts';
 import { cmd } from '../../base/shell.ts';
-import { counted } from '../../base/text/counted.ts';
+import { counted, firstNames } from '../../base/text/counted.ts';
 import { KiB } from '../../base/units.ts';
 import type { CallerOptions } from '../../contracts/admin/bucket-rights.ts';
 import { type ForkService, isRemovedWhole } from '../../contracts/admin/fork-service.ts';
@@ -30,7 +30,6 @@ import { changeQuota } from '../../store/maintenance/pending-quotas.ts';
 import { batchesOf } from './batches.ts';
 import type { ForkDependencies } from './dependencies.ts';
 
-const maxNamedCheckpoints = 10;
 /** In a replicated bucket, each version needs an expectation, a delete and a tombstone. */
 const batchLimits = { entries: 30, bytes: 256 * KiB };
 
@@ -59,12 +58,11 @@ async function refuseIfUsed(deps: ForkDependencies, { name, fork }: Fork, { righ
   const urls = await deps.findCheckpoints(fork.id, call);
   if (urls.length === 0) return;
   const named: string[] = [];
-  for (const url of urls.slice(0, maxNamedCheckpoints)) {
+  for (const url of urls) {
     const [bucket = '', ...path] = url.slice('s3://'.length).split('/');
     if ((await rightsIn?.(bucket, call))?.mayList(path.join('/')) !== false) named.push(url);
   }
-  const others = urls.length - named.length;
-  const list = named.length === 0 ? '' : `: ${named.join(', ')}${others > 0 ? ` and ${others} more` : ''}`;
+  const list = named.length === 0 ? '' : `: ${firstNames(named, urls.length)}`;
   throw needsForce([`Bucket ${name} is the data of ${counted(urls.length, 'checkpoint')}${list}.`]);
 }
 

@@ -23,7 +23,7 @@ import {
   type RepositoryDocument,
 } from '../../contracts/hub/documents.ts';
 import { commitKey, listKey, type RepositoryPlace, repositoryKey } from '../../contracts/hub/layout.ts';
-import { filesOfLists, missingList } from '../../contracts/hub/lists.ts';
+import { filesOfLists, readLists } from '../../contracts/hub/lists.ts';
 import type { WriteOrigin } from '../../contracts/s3/notifications.ts';
 import type { Body, ObjectInfo, ObjectStore, WriteCondition } from '../../store/object/store.ts';
 import { type DocumentCache, parsedOrDamaged } from './document-cache.ts';
@@ -128,17 +128,13 @@ export class HubBucket {
 
   /** Reads the lists of a commit, except the first `skipped`. Resolves with undefined if the commit has been pruned. */
   async readLists(place: RepositoryPlace, commit: CommitDocument, skipped = 0): Promise<ListEntry[][] | undefined> {
-    const lists: ListEntry[][] = [];
-    for (const { folder, bytes } of commit.lists?.slice(skipped) ?? []) {
-      const key = listKey(place, folder);
-      const current = await orMissing(this.store.head(this.name, key, this.options));
-      const list = current && (await this.#readCached(current, bytes, (text) => parsingList(text, key)));
-      if (list !== undefined) lists.push(list);
-      // A prune deletes a commit before its lists.
-      else if ((await this.#findCommit(place, commit.id)) === undefined) return undefined;
-      else throw missingList(key);
-    }
-    return lists;
+    return await readLists(place, commit.lists?.slice(skipped), {
+      readList: async (key, maxBytes) => {
+        const current = await orMissing(this.store.head(this.name, key, this.options));
+        return current && (await this.#readCached(current, maxBytes, (text) => parsingList(text, key)));
+      },
+      readCommitAgain: () => this.readCommitDocument(place, commit.id),
+    });
   }
 
   /** Resolves with the size of the document in bytes. */

@@ -5,7 +5,7 @@
 
 import { CopysetError, isCopysetError, needsForce } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
-import { counted } from '../../../base/text/counted.ts';
+import { counted, firstNames } from '../../../base/text/counted.ts';
 import { type CommandContext, type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, printBytes, printLine, printTable } from '../../../clients/terminal/print.ts';
 import { findRepository, printName } from '../../../contracts/hub/browse.ts';
@@ -84,8 +84,6 @@ export async function readWholeRepository(call: Call<HubOptionName>, context: Co
   return await requireRepository(readerOf(client, parseBucket(call.options.repositoryBucket)), repository);
 }
 
-const maxNamedTags = 10;
-
 /** A checkpoint can name only a tagged revision, and may be in another site or belong to another tenant. */
 async function refuseIfTagged(call: Call<HubOptionName>, context: CommandContext): Promise<void> {
   // The deletion of a damaged or half-deleted repository must remain possible.
@@ -94,8 +92,7 @@ async function refuseIfTagged(call: Call<HubOptionName>, context: CommandContext
   );
   const { tags = [], upstream } = found?.document ?? {};
   if (found === undefined || tags.length === 0 || upstream !== undefined) return;
-  const names = tags.slice(0, maxNamedTags).map(({ name }) => printLine(name));
-  const list = `${names.join(', ')}${tags.length > names.length ? ` and ${tags.length - names.length} more` : ''}`;
+  const list = firstNames(tags.map(({ name }) => printLine(name)));
   throw needsForce([
     `${printName(found)} has ${counted(tags.length, 'tag')}, which checkpoints and jobs may name: ${list}.`,
   ]);

@@ -4,6 +4,7 @@ import { systemClock } from '../../../base/clock.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
 import { openDispatcher } from '../../../base/net/dispatcher.ts';
 import { systemRandom } from '../../../base/random.ts';
+import { linesOf } from '../../../base/text/json-line.ts';
 import { dayMs } from '../../../base/units.ts';
 import { readText } from '../../../clients/hub/answers.ts';
 import { headerOf } from '../../../clients/hub/failure.ts';
@@ -90,15 +91,10 @@ export async function connectHubOf(name: string, call: EndpointCall, context: Co
     onProgress: (progress: Progress) => void,
   ) => {
     const readEnd = async () => {
-      let rest = '';
-      const decoder = new TextDecoder();
-      for await (const bytes of input) {
-        const lines = (rest + decoder.decode(bytes, { stream: true })).split('\n');
-        rest = lines.pop() ?? '';
-        for (const event of lines.map((line) => JSON.parse(line) as WorkEvent<Progress, Result>)) {
-          if (!('progress' in event)) return event;
-          onProgress(event.progress);
-        }
+      for await (const line of linesOf(input)) {
+        const event = JSON.parse(line) as WorkEvent<Progress, Result>;
+        if (!('progress' in event)) return event;
+        onProgress(event.progress);
       }
       throw new CopysetError('not_serving', 'the reply has ended early');
     };

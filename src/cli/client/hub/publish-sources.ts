@@ -80,8 +80,8 @@ export function isGone(error: unknown): boolean {
 }
 
 /**
- * Whoever may read a repository may read the copies that wait in it, so a source that the server would refuse must not
- * be copied there. If the key may not read the bucket's default, only the server can tell.
+ * Keys with their own grant for a repository can read its temporary copies, so a source that the server would refuse
+ * must not be copied there. If the key may not read the bucket's default, only the server can tell.
  */
 export async function refuseLostEncryption(client: Connection, bucket: string, sources: readonly DescribedSource[]) {
   if (sources.every(({ info }) => info.encryption === undefined)) return;
