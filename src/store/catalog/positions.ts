@@ -124,32 +124,53 @@ const abandonedAfterMs = { running: 3 * hourMs, waiting: 2 * dayMs };
 
 type Sighting = { readonly written: Revision; readonly sinceMs: number };
 
+/** Notices the cursors that stand still. It uses the monotonic clock, so the wait begins again after a restart. */
+export class CursorWatch {
+  readonly #clock: Clock;
+  /** For each cursor, the commit that wrote it, and since when it is known. */
+  #seen: ReadonlyMap<string, Sighting> = new Map();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Returns the cursors that have kept their revision for their limit. It forgets those that a call leaves out. */
+  findAbandoned<Cursor extends { readonly key: Uint8Array; readonly revision: Revision }>(
+    cursors: readonly Cursor[],
+    limitMsOf: (cursor: Cursor) => number,
+  ): Cursor[] {
+    const [nowMs, seen] = [this.#clock.monotonicMs(), new Map<string, Sighting>()];
+    const abandoned: Cursor[] = [];
+    for (const cursor of cursors) {
+      const earlier = this.#seen.get(hex(cursor.key));
+      const sinceMs = earlier?.written === cursor.revision ? earlier.sinceMs : nowMs;
+      seen.set(hex(cursor.key), { written: cursor.revision, sinceMs });
+      if (nowMs - sinceMs >= limitMsOf(cursor)) abandoned.push(cursor);
+    }
+    this.#seen = seen;
+    return abandoned;
+  }
+}
+
 /** Removes the cursors that are no longer updated, for example after a crash or when backups were turned off. */
 export class AbandonedCursors {
   static readonly pauseMs = 600_000;
   readonly #kv: Kv;
-  readonly #clock: Clock;
-  /** For each cursor, the commit that wrote it, and since when it is known on the monotonic clock. */
-  #seen: ReadonlyMap<string, Sighting> = new Map();
+  readonly #watch: CursorWatch;
 
   constructor(kv: Kv, clock: Clock) {
     this.#kv = kv;
-    this.#clock = clock;
+    this.#watch = new CursorWatch(clock);
   }
 
   async round(call: CallOptions = {}): Promise<void> {
-    const seen = new Map<string, Sighting>();
-    for await (const cursor of scanRecords(this.#kv, cursorCodec, allCursors, call)) {
+    const all = await Array.fromAsync(scanRecords(this.#kv, cursorCodec, allCursors, call));
+    const abandoned = this.#watch.findAbandoned(
       // Replication removes this cursor together with the last bucket log.
-      if (equalBytes(cursor.key, logCursorKey)) continue;
-      const nowMs = this.#clock.monotonicMs();
-      const earlier = this.#seen.get(hex(cursor.key));
-      const sinceMs = earlier?.written === cursor.revision ? earlier.sinceMs : nowMs;
-      const limitMs = abandonedAfterMs[cursor.record.maxLag === undefined ? 'running' : 'waiting'];
-      if (nowMs - sinceMs < limitMs) seen.set(hex(cursor.key), { written: cursor.revision, sinceMs });
-      else await this.#kv.commit({ expect: [unchanged(cursor)], delete: [cursor.key] }, call);
-    }
-    this.#seen = seen;
+      all.filter(({ key }) => !equalBytes(key, logCursorKey)),
+      ({ record }) => abandonedAfterMs[record.maxLag === undefined ? 'running' : 'waiting'],
+    );
+    for (const cursor of abandoned) await this.#kv.commit({ expect: [unchanged(cursor)], delete: [cursor.key] }, call);
   }
 }
 
