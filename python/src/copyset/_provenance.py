@@ -18,7 +18,7 @@ def query_of(data: DataUrls, notes: Notes) -> dict[str, str]:
         if not isinstance(urls, Sequence) or not all(isinstance(url, str) for url in urls):
             raise ValueError(f"data must be a URL or a list of URLs, not {data!r}")
         query["data"] = json.dumps(list(urls))
-        # The job reads its revisions from the hub that this variable names.
+        # The job reads its revisions from the hub that this variable names, possibly through an edge.
         if hub := re.search(r"/_hf/([^/]+)/?$", os.environ.get("HF_ENDPOINT", "")):
             query["hub"] = hub[1]
     if notes:

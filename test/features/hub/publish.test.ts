@@ -79,7 +79,8 @@ test('a file, a subfolder, a new branch, filters and a public data set', async (
   const main = { 'config.json': '{}', 'other.json': '{}' };
   expect((await hub.read())?.files).toEqual(main);
   expect((await hub.read('try/1'))?.files).toEqual({ ...main, 'onnx/binary': 'a\0b' });
-  const HF_ENDPOINT = `${sandbox.proxy.endpoint}/_hf/bucket`;
+  // The variable may name the same store in another way.
+  const HF_ENDPOINT = `${sandbox.proxy.endpoint.replace('127.0.0.1', 'localhost')}/_hf/bucket/`;
   await runCommand(['cp', sandbox.url('empty'), 'hf://datasets/team/texts', '--public'], {
     ...sandbox.environment,
     HF_ENDPOINT,

@@ -8,13 +8,13 @@ import { type ExitCode, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Output, printBytes, printLine } from '../../../clients/terminal/print.ts';
 import { firstObject } from '../../../clients/transfer/first-object.ts';
 import type { ClientCommit } from '../../../contracts/checkpoints/contract.ts';
-import { defaultHub } from '../../../contracts/checkpoints/data.ts';
 import type { Notes } from '../../../contracts/checkpoints/provenance.ts';
 import { connectS3, endpointOptionNames } from '../../common/connect-s3.ts';
 import { parseS3Location, prefixBelow, printS3Location } from '../../common/s3-location.ts';
 import { compareCopy, comparisonsAtOnce } from '../checkpoints/compare-copy.ts';
 import { redirectDeepSpeed } from '../checkpoints/deepspeed.ts';
 import { stepReader } from '../checkpoints/step-names.ts';
+import { hubBucketOf } from '../hub/hub-location.ts';
 import { defineCommand } from '../options/table.ts';
 import { listRuns } from './checkpoints.ts';
 
@@ -50,8 +50,7 @@ export const checkpointCommit = defineCommand({
       throw invalid('only a folder that is committed has a last file; leave out --last-file');
     if (copied && (urls ?? note) !== undefined)
       throw invalid('--copied keeps the data and the notes; leave out --data and --note');
-    const hub = /\/_hf\/([^/]+)\/?$/.exec(context.terminal.environment.HF_ENDPOINT ?? '')?.[1] ?? defaultHub;
-    const provenance = { data: urls && { urls, hub }, notes: note && parseNotes(note) };
+    const provenance = { data: urls && { urls, hub: hubBucketOf(context) }, notes: note && parseNotes(note) };
     using client = await connectS3(call, context, comparisonsAtOnce);
     const session = { client, bucket, output: context.output };
     const checks = { lastFile, isAnyOrder: force, allowsSmaller: allowSmaller, ...provenance };

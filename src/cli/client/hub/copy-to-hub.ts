@@ -13,16 +13,16 @@ import type { Connection, TransferContext } from '../../../clients/transfer/tran
 import { findRepository, printName } from '../../../contracts/hub/browse.ts';
 import { maxFiles } from '../../../contracts/hub/documents.ts';
 import { type PublishProgress, type PublishResult, stagingPrefix } from '../../../contracts/hub/intake.ts';
-import { hubEndpoint, type RepositoryPlace, repositoryPrefix } from '../../../contracts/hub/layout.ts';
+import { type RepositoryPlace, repositoryPrefix } from '../../../contracts/hub/layout.ts';
 import { connectS3 } from '../../common/connect-s3.ts';
-import { parseBucket, parseLocation, printS3Location, refuseOverlap } from '../../common/s3-location.ts';
+import { parseLocation, printS3Location, refuseOverlap } from '../../common/s3-location.ts';
 import { TransferProgress } from '../../common/transfer-progress.ts';
 import type { Call } from '../options/table.ts';
 import { copyWithinEndpoint } from '../transfer/copy-remote.ts';
 import { contextOf, filterOf, type transferOptionNames } from '../transfer/run-transfers.ts';
 import { connectHubOf, type HubConnection } from './connect-hub.ts';
 import { onlyIncluded } from './hub-filter.ts';
-import { type HubLocation, parseHubLocation, type publishOptionNames } from './hub-location.ts';
+import { type HubLocation, hubBucketOf, parseHubLocation, type publishOptionNames } from './hub-location.ts';
 import {
   type Choice,
   type DescribedSource,
@@ -58,7 +58,7 @@ export async function copyToHub(call: PublishCall, context: CommandContext): Pro
   const to = parseHubLocation(call.args[1] ?? '');
   const choice = choiceOf(call, to);
   using client = await connectS3(call, context, { maxConnections: options.parallel + 2, usesBatches: true });
-  await using hub = await connectHubOf(options.publishedBucket ?? defaultBucket(client, context), call, context);
+  await using hub = await connectHubOf(options.publishedBucket ?? hubBucketOf(context), call, context);
   const sources = await findSources(client, choice);
   if (sources.length > maxFiles)
     throw new CopysetError(
@@ -136,12 +136,6 @@ function choiceOf({ args, options }: PublishCall, to: HubLocation): Choice {
     refuse('only current versions can be published; copy this version to another key first');
   const { recursive } = options;
   return { from, path: to.path, recursive, filter: filterOf({ recursive, ...onlyIncluded(options) }) };
-}
-
-/** If HF_ENDPOINT names a hub of this store, `hf://` must mean the same as a target and as a source. */
-function defaultBucket({ endpoint }: Connection, { terminal }: CommandContext): string {
-  const [url = '', start] = [terminal.environment.HF_ENDPOINT, hubEndpoint(endpoint, '')];
-  return url.startsWith(start) ? parseBucket(url.slice(start.length)) : 'hub';
 }
 
 /** The repository is looked up over S3, because the Hub API would make a mirror fetch a stranger's of that name. */

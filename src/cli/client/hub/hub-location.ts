@@ -1,5 +1,7 @@
 /** Parses the names of repositories, revisions and files on the command line. */
 import { CopysetError } from '../../../base/errors.ts';
+import type { CommandContext } from '../../../clients/terminal/command.ts';
+import { defaultHub } from '../../../contracts/checkpoints/data.ts';
 import { parseName } from '../../../contracts/hub/browse.ts';
 import type { RepositoryName } from '../../../contracts/hub/layout.ts';
 
@@ -26,6 +28,14 @@ export function parseHubLocation(text: string): HubLocation {
 export function parseRevisionName(text: string): Omit<HubLocation, 'path'> {
   const [, repository = '', revision] = /^([^@]*)(?:@(.+))?$/s.exec(withoutScheme(text)) ?? [];
   return { ...(parseName(repository) ?? refuse(text, revisionForm)), revision: revision?.replaceAll(/%2F/gi, '/') };
+}
+
+/**
+ * Returns the bucket that `hf://` means in this store. The host in HF_ENDPOINT does not count, because a job may reach
+ * the same hub through an edge or another site. python/src/copyset/_provenance.py has the same rule.
+ */
+export function hubBucketOf({ terminal }: CommandContext): string {
+  return /\/_hf\/([^/]+)\/?$/.exec(terminal.environment.HF_ENDPOINT ?? '')?.[1] ?? defaultHub;
 }
 
 /** As in huggingface_hub, the type of a model may be spelled out. */
