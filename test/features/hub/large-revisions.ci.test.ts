@@ -116,7 +116,12 @@ test('a policy for a file or for the prefix of a commit applies to shared files'
   expect(await Promise.all(['main/data/4', 'main/data/5', `${hub.first}/data/4`].map(statusOf))).toEqual([
     200, 403, 403,
   ]);
-  expect((await limited.send('POST', 'fill-prefix/main')).status).toBe(403);
+  expect((await limited.fetch(`/team/model/raw/${hub.first}/data/4`)).status).toBe(403);
+  for (const revision of ['main', hub.first])
+    expect((await limited.send('POST', `fill-prefix/${revision}`)).status).toBe(403);
+  // The denial covers neither the shared object, nor the other revisions that have it.
+  const shared = `/bucket/${sharedPrefix(model, folderOf(hub.first))}data/4`;
+  expect((await hub.api.ask({ method: 'GET', target: shared, key })).status).toBe(200);
   const forged = { method: 'PUT', target: `/bucket/${listKey(model, folderOf(hub.first))}`, body: '{}', key };
   expect((await hub.api.ask(forged)).status).toBe(403);
 
