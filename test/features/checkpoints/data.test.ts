@@ -134,6 +134,34 @@ test('a commit names only a tagged revision, which no prune, squash or plain hub
   expect((await clean('rm')).code).toBe(0);
 });
 
+test('a denial in the bucket policy keeps the commit of a checkpoint from every request of the Hub API', async () => {
+  await using sandbox = await start();
+  const hub = Uploader.of(sandbox.api);
+  await hub.create({ private: true });
+  const first = (await hub.commit([lines.file('a', '1')])).body.commitOid;
+  await hub.send('POST', 'tag/main', { tag: 'v1' });
+  await sandbox.commit('--data', 'hf://team/model@v1');
+  const denial = { ...allow('s3:DeleteObject', `bucket/*${first}*`), Effect: 'Deny', Principal: '*' };
+  await sandbox.api.storage.store.changeBucket('bucket', { policy: JSON.stringify({ Statement: [denial] }) });
+  await hub.commit([lines.file('a', '2')]);
+  expect((await hub.send('POST', 'prune', { keep: 0 })).body.removed).toHaveLength(1);
+
+  expect((await hub.send('DELETE', 'tag/v1')).status).toBe(200);
+  for (const [method, path, body] of [
+    ['DELETE', '/api/repos/delete', { organization: 'team', name: 'model' }],
+    ['POST', '/api/repos/move', { fromRepo: 'team/model', toRepo: 'team/new' }],
+    ['PUT', 'settings', { private: false }],
+    ['POST', 'prune', { keep: 0 }],
+    ['POST', 'super-squash/main', {}],
+  ] as const)
+    expect(await hub.send(method, path, body), path).toMatchObject({
+      status: 403,
+      body: { error: expect.stringMatching(`needs s3:DeleteObject for .*${first}`) },
+    });
+  expect((await sandbox.run('wait', step)).code).toBe(0);
+  expect((await hub.read(first))?.files).toEqual({ a: '1' });
+});
+
 test('a fork that is being restored is not present, and no wait or commit accepts it', async () => {
   await using sandbox = await start();
   await sandbox.commit('--data', 's3://train-v3');
