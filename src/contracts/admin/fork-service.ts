@@ -13,7 +13,7 @@ export type ForkRequest = {
   readonly isReadOnly?: boolean | undefined;
 };
 
-/** Where a fork came from. */
+/** The origin of a fork. */
 export type ForkStatus = {
   /** It stays the same in all sites and after a restore. A later fork of the same name has another id. */
   readonly id: string;
@@ -35,7 +35,7 @@ export function isRemovedWhole({
 export type ForkService = {
   /**
    * Creates a bucket with the objects that the source has at one moment shortly before the job ends. It copies no data.
-   * Nobody can read the bucket until then, and a job that fails removes it. Repeating an interrupted call starts over.
+   * The bucket refuses reads until then, and a job that fails removes it. Repeating an interrupted call starts over.
    *
    * Rejects with `not_found` if no object has the prefix, with `already_exists` if the name is taken, with
    * `precondition_failed` if the source may lack objects in this site, and with `access.denied` unless the caller may

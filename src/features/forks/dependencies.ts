@@ -1,4 +1,4 @@
-/** What forks need from the store and from other features. server/start.ts connects them. */
+/** Forks need these parts of the store and of other features. server/start.ts connects them. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Jobs } from '../../base/jobs/jobs.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';

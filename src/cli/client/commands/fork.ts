@@ -19,7 +19,7 @@ export const bucketFork = defineCommand({
     if (code !== exitCodes.ok || context.output.lines) return code;
     context.output.note(
       `s3://${request.name}/${request.prefix} is a ${describeFork(request)}. ` +
-        (readOnly ? 'Nobody can change it.' : 'Changes of one do not affect the other.'),
+        (readOnly ? 'Its objects cannot be changed.' : 'Changes of one do not affect the other.'),
     );
     return code;
   },
