@@ -1,4 +1,4 @@
-/** Finds the checkpoints that name a fork as their data, so that nobody removes it by mistake. */
+/** Finds the checkpoints that name a fork as their data, so that it is not removed by mistake. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
 import { commitsFolder, parseCommitKey } from '../../contracts/checkpoints/commit-keys.ts';

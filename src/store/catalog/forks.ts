@@ -23,7 +23,7 @@ export function refusePartialFork(bucket: BucketRecord): void {
   });
 }
 
-/** Throws if the bucket is a fork whose objects nobody may change: `access.denied` if it is read-only. */
+/** Throws if the bucket is a fork whose objects must not change: `access.denied` if it is read-only. */
 export function refuseFrozenFork(bucket: BucketRecord): void {
   refusePartialFork(bucket);
   if (bucket.fork?.isReadOnly !== true) return;
