@@ -105,7 +105,7 @@ export const storageOptions = {
       'whether large objects get an MD5 ETag and a default checksum; `off` is faster, but some clients need `on`',
     ),
     expireDays: optional(integer(1, 36_500), 'set a lifecycle rule that deletes all objects after this many days'),
-    readOnly: option(switchValue, false, 'freeze the fork, so that its objects never change and checkpoints can name it'),
+    readOnly: option(switchValue, false, 'freeze the fork, so that it never changes and checkpoints can name it'),
     withinMs: optional(duration(0, 36_500 * dayMs), 'also show what becomes due within this time'),
   }),
   ...inTopic('Import, export and targets', {
