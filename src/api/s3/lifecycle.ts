@@ -7,6 +7,7 @@ import { hex, utf8 } from '../../base/bytes.ts';
 import { sha256 } from '../../base/hash/hash.ts';
 import { parseIsoTime } from '../../base/text/iso-time.ts';
 import { dayMs } from '../../base/units.ts';
+import { coldClass } from '../../contracts/s3/storage-class.ts';
 import type { XmlFields } from '../../contracts/s3/write-xml.ts';
 import type { LifecycleRule } from '../../store/object/store.ts';
 import { s3Error } from './errors.ts';
@@ -20,7 +21,7 @@ const maxKeptVersions = 100;
 /** With this limit, every expiration is a date with a year of four digits. */
 const maxDays = 2_000_000;
 
-/** Throws the S3 error for an invalid document, and `NotImplemented` for transitions. */
+/** Throws the S3 error for an invalid document. */
 export function parseLifecycleRules(pieces: readonly Uint8Array[]): LifecycleRule[] {
   return computeAtOnce(parsingLifecycleRules(pieces));
 }
@@ -38,23 +39,30 @@ export function* parsingLifecycleRules(pieces: readonly Uint8Array[]): Computati
   return rules;
 }
 
-const actions = ['Expiration', 'NoncurrentVersionExpiration', 'AbortIncompleteMultipartUpload'] as const;
+const actions = [
+  'Expiration',
+  'NoncurrentVersionExpiration',
+  'AbortIncompleteMultipartUpload',
+  'Transition',
+  'NoncurrentVersionTransition',
+] as const;
 
 function parseRule(element: XmlElement, index: number): LifecycleRule {
-  if (element.children.some(({ name }) => name.endsWith('Transition')))
-    throw s3Error('NotImplemented', 'Transitions are not supported, because there is only one storage class');
+  for (const child of element.children) if (child.name.endsWith('Transition')) requireColdClass(child);
   element.expectOnly('ID', 'Status', 'Prefix', 'Filter', ...actions);
   const status = textIn(element, 'Status')?.trim();
   if (status !== 'Enabled' && status !== 'Disabled')
     throw s3Error('MalformedXML', 'The Status of a rule must be Enabled or Disabled');
-  const [expiration, noncurrent, abort] = actions.map((name) => element.child(name));
-  if (expiration === undefined && noncurrent === undefined && abort === undefined)
+  const [expiration, noncurrent, abort, transition, noncurrentTransition] = actions.map((name) => element.child(name));
+  if (actions.every((name) => element.child(name) === undefined))
     throw s3Error('InvalidRequest', 'At least one action needs to be specified in a rule');
   const content = {
     ...parseFilter(element),
     ...(expiration && parseExpiration(expiration)),
     ...(noncurrent && parseNoncurrent(noncurrent)),
     ...(abort && parseAbort(abort)),
+    ...(transition && parseTransition(transition)),
+    ...(noncurrentTransition && parseNoncurrentTransition(noncurrentTransition)),
   };
   const id = textIn(element, 'ID') || hex(sha256(utf8(JSON.stringify([index, content])))).slice(0, 16);
   if (id.length > maxIdLength)
@@ -144,6 +152,31 @@ function parseAbort(element: XmlElement): Partial<LifecycleRule> {
   return { abortUploadsAfterDays: daysIn(element, 'DaysAfterInitiation') };
 }
 
+function requireColdClass(transition: XmlElement): void {
+  if (textIn(transition, 'StorageClass')?.trim() === coldClass) return;
+  throw s3Error(
+    'InvalidArgument',
+    `The StorageClass of a transition must be ${coldClass}, the bucket's cold placement`,
+  );
+}
+
+function parseTransition(element: XmlElement): Partial<LifecycleRule> {
+  element.expectOnly('Days', 'Date', 'StorageClass');
+  const coldAfterDays = numberIn(element, 'Days', { min: 0, max: maxDays });
+  const date = textIn(element, 'Date')?.trim();
+  if ((coldAfterDays === undefined) === (date === undefined))
+    throw s3Error('MalformedXML', 'A Transition needs one of Days and Date');
+  return { coldAfterDays, coldAtMs: date === undefined ? undefined : parseMidnight(date) };
+}
+
+function parseNoncurrentTransition(element: XmlElement): Partial<LifecycleRule> {
+  element.expectOnly('NoncurrentDays', 'NewerNoncurrentVersions', 'StorageClass');
+  const noncurrentColdDays = numberIn(element, 'NoncurrentDays', { min: 0, max: maxDays });
+  if (noncurrentColdDays === undefined) throw s3Error('MalformedXML', `<${element.name}> needs NoncurrentDays`);
+  const hotNoncurrentVersions = numberIn(element, 'NewerNoncurrentVersions', { min: 1, max: maxKeptVersions });
+  return { noncurrentColdDays, hotNoncurrentVersions };
+}
+
 function checkCombination(rule: LifecycleRule): LifecycleRule {
   const hasSizes = rule.largerThanBytes !== undefined || rule.smallerThanBytes !== undefined;
   const filter = (rule.tags !== undefined && 'Tags') || (hasSizes && 'Object Size');
@@ -151,7 +184,7 @@ function checkCombination(rule: LifecycleRule): LifecycleRule {
     (rule.abortUploadsAfterDays !== undefined && 'AbortIncompleteMultipartUpload') ||
     (rule.removesExpiredMarkers === true && 'ExpiredObjectDeleteMarker');
   if (filter && action) throw s3Error('InvalidRequest', `${action} cannot be specified with ${filter}`);
-  if (rule.keptNoncurrentVersions !== undefined && rule.form === 'Prefix')
+  if ((rule.keptNoncurrentVersions ?? rule.hotNoncurrentVersions) !== undefined && rule.form === 'Prefix')
     throw s3Error('InvalidRequest', 'NewerNoncurrentVersions needs a rule with a Filter');
   return rule;
 }
@@ -201,7 +234,19 @@ function ruleElements(rule: LifecycleRule): XmlFields {
       NewerNoncurrentVersions: rule.keptNoncurrentVersions,
     }),
     AbortIncompleteMultipartUpload: unlessEmpty({ DaysAfterInitiation: rule.abortUploadsAfterDays }),
+    Transition: withColdClass({
+      Days: rule.coldAfterDays,
+      Date: rule.coldAtMs === undefined ? undefined : isoTime(rule.coldAtMs),
+    }),
+    NoncurrentVersionTransition: withColdClass({
+      NoncurrentDays: rule.noncurrentColdDays,
+      NewerNoncurrentVersions: rule.hotNoncurrentVersions,
+    }),
   };
+}
+
+function withColdClass(fields: XmlFields): XmlFields | undefined {
+  return unlessEmpty(fields) && { ...fields, StorageClass: coldClass };
 }
 
 function unlessEmpty(fields: XmlFields): XmlFields | undefined {

@@ -217,6 +217,10 @@ export type BucketStatus = {
   /** The placement rule: the number of copies per kind of storage, such as `hdfs=1`; a code's kind; or `any`. */
   readonly placement: string;
   /**
+   * Where this site stores the objects of the class `STANDARD_IA`. Undefined unless the bucket has a cold placement.
+   */
+  readonly cold?: ColdPlacement | undefined;
+  /**
    * The logical size of all versions. If the bucket has a quota, it is what counts against that, including unfinished
    * uploads and the metadata of tiny objects. It is undefined only if `listBuckets` was called with `withoutCounting`.
    */
@@ -242,6 +246,15 @@ export type BucketStatus = {
   readonly fork?: ForkStatus | undefined;
 };
 
+export type ColdPlacement = Pick<BucketStatus, 'placement' | 'copies' | 'erasure'> & {
+  /**
+   * The part of the bucket's `usedBytes` that lies here, and the part that is still on its way here. Both are undefined
+   * until the bucket has been counted, and those of a large bucket may be from an earlier count.
+   */
+  readonly usedBytes?: number | undefined;
+  readonly waitingBytes?: number | undefined;
+};
+
 export type BucketSettings = Partial<Pick<BucketStatus, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;
 export type NewBucket = BucketSettings & {
   readonly bucket: string;
@@ -256,6 +269,8 @@ export type NewBucket = BucketSettings & {
 export type NewPlacement = Pick<NewBucket, 'bucket' | 'copies' | 'erasure'> & {
   /** As in `BucketStatus`. By default it stays as it is. */
   readonly placement?: string | undefined;
+  /** Changes the cold placement instead of the ordinary one. The rule `none` removes it. */
+  readonly cold?: boolean | undefined;
   /** Accepts a conversion after which the bucket survives fewer lost disks. */
   readonly force?: boolean | undefined;
 };

@@ -12,18 +12,24 @@ export type LifecycleStatus = {
   readonly expiredVersions: number;
   readonly deletedBytes: number;
   readonly abortedUploads: number;
+  /** The versions that were sent to the cold placement. A job moves their data. */
+  readonly coldVersions: number;
+  readonly coldBytes: number;
   /** The versions that are due, but that object lock or a commit protects. */
   readonly protectedVersions: number;
   /** Why the rules are not being applied. */
   readonly problem?: string | undefined;
 };
 
-/** Something that a rule removes. */
+/** Something that a rule removes or moves. */
 export type LifecycleEffect = {
   /** A current or noncurrent version, a delete marker that hides nothing, or an unfinished upload. */
   readonly kind: 'current' | 'noncurrent' | 'marker' | 'upload';
-  /** `hide` adds a delete marker. `keep` means that object lock or a commit protects the version. */
-  readonly action: 'delete' | 'hide' | 'abort' | 'keep';
+  /**
+   * `hide` adds a delete marker, and `move` sends the version to the cold placement. `keep` means that object lock or a
+   * commit protects the version from being removed.
+   */
+  readonly action: 'delete' | 'hide' | 'abort' | 'keep' | 'move';
   readonly key: string;
   readonly versionId?: string | undefined;
   readonly bytes: number;
@@ -35,7 +41,7 @@ export type LifecycleProgress = { readonly kind: 'progress'; readonly scannedVer
 
 export type LifecycleService = {
   /**
-   * Lists what one pass would remove now, or after `withinMs` if the bucket did not change. It changes nothing.
+   * Lists what one pass would remove or move now, or after `withinMs` if the bucket did not change. It changes nothing.
    * `configuration` is the XML of PutBucketLifecycleConfiguration; by default the bucket's rules are used. The last
    * item is the progress. Rejects with `request.invalid` if the rules are invalid, or if there are none.
    */

@@ -204,7 +204,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   placeBucket: {
     ...job,
     summary: 'Change the copies or the erasure code of a bucket, or move it to other kinds of volumes',
-    input: { bucket, placement: maybeText, copies, erasure: maybeText, force: flag },
+    input: { bucket, placement: maybeText, copies, erasure: maybeText, cold: flag, force: flag },
   },
   setQuota: { ...change, summary: 'Set or remove the quota of a bucket', input: { bucket, bytes: whole(0) } },
   listHubNamespaces: { ...read, summary: 'List which namespaces of a hub are local', input: { bucket } },

@@ -16,6 +16,8 @@ export type CheckpointRule = {
   readonly graceMs?: number | undefined;
   /** Whether a commit may have far fewer bytes than the previous one. */
   readonly allowsSmaller?: boolean | undefined;
+  /** Whether the checkpoints that stay, except the newest, go to the bucket's cold placement. */
+  readonly cold?: boolean | undefined;
 };
 
 export const defaultGraceMs = 10 * 60_000;

@@ -16,6 +16,9 @@ export const supportedFormatLevel = 15;
 /** The first level with forks, with checkpoints that name their data, and with hub commits that store only changes. */
 export const dataSetsLevel = 15;
 
+/** The first level with cold placements. An older program would move cold objects back. */
+export const coldPlacementLevel = 15;
+
 /** Only builds between two releases have written these levels, so they have no migration. */
 const unreleasedLevels = [7, 8, 9, 10, 12, 13];
 

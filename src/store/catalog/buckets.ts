@@ -118,14 +118,14 @@ export type BucketPlacement = Pick<BucketRecord, 'classId' | 'copies' | 'writeQu
 const placementFields = ['id', 'classId', 'copies', 'writeQuorum', 'hasChosenCopies'] as const;
 
 type PlacementChange = {
-  readonly placement: BucketPlacement;
+  readonly placement: BucketPlacement | Pick<BucketRecord, 'cold'>;
   /** A new stamp. */
   readonly stamp: number;
   /** The change fails with `conflict` unless the bucket is still placed like this. */
   readonly expected?: BucketRecord;
 };
 
-/** Assigns another placement class to a bucket, and records that its objects must be moved to that class. */
+/** Changes the ordinary or the cold placement of a bucket, and records that its objects must be moved. */
 export async function placeBucket(
   kv: Kv,
   name: string,

@@ -6,11 +6,13 @@ import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
+import { isMisplaced, ownClassesOf } from './bucket-classes.ts';
 import { type EventCause, eventPuts } from './events.ts';
 import { refuseFrozenFork } from './forks.ts';
 import { breaksCompliance, refuseLocked } from './object-lock.ts';
 import { planUsage } from './quotas.ts';
 import { type BucketRecord, isPartialFork, tracksUsage } from './records/bucket.ts';
+import { queuedMoveKey, queuedMovePut } from './records/move.ts';
 import {
   type Content,
   inBucket,
@@ -118,7 +120,8 @@ export type VersionPlan = {
 
 /**
  * Returns the operations that make the changes. They expect every record that they replace or remove. The commit must
- * also expect that `bucket` is unchanged, and must not be made while the bucket's writes are paused.
+ * also expect that `bucket` is unchanged, and must not be made while the bucket's writes are paused. In a bucket with a
+ * cold placement, each change may add one operation for its queued move.
  * Rejects with `object.locked`, with `access.denied` in a read-only fork, or with `request.too_large` for a full quota.
  */
 export async function planVersions(
@@ -139,21 +142,31 @@ export async function planVersions(
   const usage = await planUsage(kv, bucket, counted, options);
   const removals = changes.filter(({ after }) => after === undefined);
   await reserveStamps(kv, bucket, request, options);
+  const isQueued = (version: VersionRecord) => needsQueuedMove(bucket, version);
   const reported = changes[0]?.after ?? changes[0]?.before?.record;
   return {
     expect: [...changes.flatMap((change) => expectationsOf(rules, bucket, change)), ...keysStillUsed, ...usage.expect],
     put: [
       ...added.map((version) => ({ key: versionKey(bucket.id, version), value: versionCodec.encode(version) })),
+      ...added.filter(isQueued).map((version) => queuedMovePut(bucket, version)),
       ...usage.put,
       ...tombstonePuts(rules, bucket, removals, stamps),
       ...(rules.events && reported !== undefined ? eventPuts(bucket, reported, request) : []),
     ],
     delete: [
       ...removals.flatMap(({ before }) => before?.key ?? []),
+      ...removals.flatMap(({ name, before }) =>
+        before && isQueued(before.record) ? queuedMoveKey(bucket.id, name) : [],
+      ),
       ...usage.delete,
       ...finishedUploadKeys(bucket, removed),
     ],
   };
+}
+
+/** A version in a former class needs none, because the bucket's conversion moves it. */
+export function needsQueuedMove(bucket: BucketRecord, version: VersionRecord): boolean {
+  return isMisplaced(bucket, version) && ownClassesOf(bucket).includes(version.classId);
 }
 
 /**

@@ -87,6 +87,8 @@ const uploadFields = {
   isLogged: optional(21, flagField),
   /** A standby has lacked the upload, so the log gets every change of this record. */
   isResent: optional(22, flagField),
+  /** The resulting object is cold. */
+  isCold: optional(23, flagField),
   /** The version id that completions announce to their clients, so that a repeated one announces the same. */
   reservedId: optional(25, recordField(defineRecord('reserved id', 1, reservedIdFields))),
   /** The upload can be completed only while this lock is held. */

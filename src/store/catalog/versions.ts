@@ -14,6 +14,7 @@ import type { WriteOrigin } from '../../contracts/s3/notifications.ts';
 import type { VersionLock } from '../../contracts/s3/object-lock.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { type Fence, planFences } from './app-locks.ts';
+import { ownClassesOf } from './bucket-classes.ts';
 import { reloadBucket } from './buckets.ts';
 import { type EventCause, removalEvent } from './events.ts';
 import {
@@ -31,10 +32,10 @@ import { refuseFrozenFork } from './forks.ts';
 import { changedLock, type LockCheck, lockOfNew, removesOnlyAtHome } from './object-lock.ts';
 import { adding, planRewrite, planVersions, removing, replacing, type VersionPlan } from './plan-versions.ts';
 import { endPause, isQuotaError } from './quotas.ts';
-import { type BucketRecord, classOf } from './records/bucket.ts';
+import type { BucketRecord } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
-import { movePut } from './records/move.ts';
-import { type Content, tombstoneKey, type VersionRecord } from './records/version.ts';
+import { movePut, queuedMoveKey } from './records/move.ts';
+import { bucketOfVersion, type Content, tombstoneKey, type VersionRecord } from './records/version.ts';
 import { isReplicated, requireHome, requireWriter } from './replicated.ts';
 import { ifUsable, type ReservedId } from './reserved-id.ts';
 import type { Stamp, Stamps } from './stamps.ts';
@@ -137,7 +138,7 @@ export async function putVersion(kv: Kv, request: PutVersion, options: CallOptio
 
 /** Marks the bucket for a move if its placement class changed while the object was being written. */
 function movePutIfMisplaced({ record }: Stored<BucketRecord>, version: VersionRecord): readonly Put[] {
-  return version.classId === classOf(record) ? [] : [movePut(record, version.stamp)];
+  return ownClassesOf(record).includes(version.classId) ? [] : [movePut(record, version.stamp)];
 }
 
 /** Ends an expired pause of writes, if there is one, and returns the bucket. Throws if writes are still paused. */
@@ -328,7 +329,7 @@ export function deleteMarker(key: string): NewVersion {
 
 type VersionChange = CallOptions & {
   readonly bucket: Stored<BucketRecord>;
-  readonly change: Partial<Pick<VersionRecord, 'tags' | 'acl'>> & {
+  readonly change: Partial<Pick<VersionRecord, 'tags' | 'acl' | 'isCold'>> & {
     readonly lock?: (VersionLock & LockCheck) | undefined;
   };
   readonly stamps: Stamps;
@@ -338,7 +339,7 @@ type VersionChange = CallOptions & {
 };
 
 /**
- * Replaces the tags or the ACL of a version, or those fields of its lock that the change has. Returns undefined if the
+ * Replaces the attributes of a version, and those fields of its lock, that the change has. Returns undefined if the
  * version has changed or an expectation failed.
  */
 export async function changeVersion(
@@ -367,7 +368,10 @@ export type ContentChange = {
   readonly expect?: readonly Expectation[];
 };
 
-/** Makes a version reference other blocks with the same content. Returns false if an expected record has changed. */
+/**
+ * Makes a version reference other blocks with the same content, which ends its queued move. Returns false if an
+ * expected record has changed.
+ */
 export async function changeContent(
   kv: Kv,
   { version, content, guard, expect = [] }: ContentChange,
@@ -375,7 +379,8 @@ export async function changeContent(
 ): Promise<boolean | 'layout-moved'> {
   const epoch = stillPlaced(guard);
   const plan = planRewrite(version, { manifest: undefined, manifestDepth: undefined, ...content });
-  const result = await kv.commit({ ...plan, expect: [epoch, ...plan.expect, ...expect] }, options);
+  const queued = queuedMoveKey(bucketOfVersion(version.key), version.record);
+  const result = await kv.commit({ ...plan, expect: [epoch, ...plan.expect, ...expect], delete: [queued] }, options);
   return result.committed || (result.failed === 0 ? 'layout-moved' : false);
 }
 

@@ -1,9 +1,9 @@
 /**
  * Applies the lifecycle rules of all buckets. A *pass* reads the versions and uploads of one bucket, and removes those
- * that are due. It advances in slices of time and records its position in the catalog. So a large bucket does not delay
- * the others, and another coordinator continues where this one stopped.
+ * that are due or makes them cold. It advances in slices of time and records its position in the catalog. So a large
+ * bucket does not delay the others, and another coordinator continues where this one stopped.
  *
- * Only the home of a replicated bucket expires versions, and the other sites receive its deletes. Uploads are not
+ * Only the home of a replicated bucket changes versions, and the other sites receive its changes. Uploads are not
  * replicated, so each site aborts its own.
  */
 
@@ -20,8 +20,16 @@ import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { dayMs, MiB } from '../../base/units.ts';
 import { type Expiry, expireUpload, expireVersion, isPermanent, removalsAtOnce } from '../catalog/lifecycle/expire.ts';
-import { type DueQuery, type DueVersion, findDueUploads, scanVersions } from '../catalog/lifecycle/find-due.ts';
+import {
+  type DueQuery,
+  type DueTransition,
+  type DueVersion,
+  findDueUploads,
+  type ScanStep,
+  scanVersions,
+} from '../catalog/lifecycle/find-due.ts';
 import { isActive } from '../catalog/lifecycle/rules.ts';
+import { appliesTransitions, makeCold } from '../catalog/lifecycle/transition.ts';
 import { type BucketRecord, bucketCodec, bucketKey, teamOfRules } from '../catalog/records/bucket.ts';
 import {
   allLifecyclePasses,
@@ -79,7 +87,10 @@ export function mayApplyRules(bucket: BucketRecord, uptimeMs: number): boolean {
 
 /** A pass starts over when this digest changes. */
 const settingsOf = memoize((bucket: BucketRecord & { readonly lifecycle: Lifecycle }) =>
-  sha256(lifecycleCodec.encode(bucket.lifecycle), utf8(`${bucket.versioning} ${isReplica(bucket)}`)),
+  sha256(
+    lifecycleCodec.encode(bucket.lifecycle),
+    utf8(`${bucket.versioning} ${isReplica(bucket)} ${appliesTransitions(bucket)}`),
+  ),
 );
 
 type Progress = { -readonly [Field in keyof LifecyclePass]: LifecyclePass[Field] };
@@ -187,16 +198,16 @@ export class LifecyclePasses {
       log.warn('Lifecycle rules could not be applied. The pass will be tried again.', { bucket: name, error });
     }
     await kv.commit({ put: [{ key: lifecyclePassKey(id), value: lifecyclePassCodec.encode(pass) }] }, { signal });
-    const { endedAtMs, startedAtMs, expiredVersions, deletedBytes, abortedUploads } = pass;
-    if (endedAtMs === undefined || expiredVersions + abortedUploads === 0) return;
-    const counts = { expiredVersions, deletedBytes, abortedUploads, durationMs: endedAtMs - startedAtMs };
+    const { endedAtMs, startedAtMs, expiredVersions, deletedBytes, abortedUploads, coldVersions = 0 } = pass;
+    if (endedAtMs === undefined || expiredVersions + abortedUploads + coldVersions === 0) return;
+    const counts = { expiredVersions, deletedBytes, abortedUploads, coldVersions, durationMs: endedAtMs - startedAtMs };
     log.info('Lifecycle rules were applied.', { bucket: name, ...counts });
   }
 
   async #advance(slice: Slice): Promise<void> {
     const { kv } = this.#options.context;
     const { bucket, pass, signal } = slice;
-    const isComplete = isReplica(bucket.record) || (await this.#expireVersions(slice));
+    const isComplete = isReplica(bucket.record) || (await this.#applyToVersions(slice));
     if (isComplete) {
       for await (const due of findDueUploads(kv, bucket.record, slice)) {
         if ((await expireUpload(kv, due, slice)) !== 'expired') continue;
@@ -215,19 +226,20 @@ export class LifecyclePasses {
   }
 
   /** Resolves with whether the scan has reached the end of the bucket. */
-  async #expireVersions(slice: Slice): Promise<boolean> {
+  async #applyToVersions(slice: Slice): Promise<boolean> {
     const { context, sliceMs = defaultSliceMs } = this.#options;
     const { kv, clock } = context;
     const { bucket, pass, signal } = slice;
     const endMs = clock.monotonicMs() + sliceMs;
     const scan = { lastKey: undefined as string | undefined, isComplete: false };
     async function* dueInSlice() {
-      for await (const { key, due } of scanVersions(kv, bucket.record, slice)) {
+      for await (const step of scanVersions(kv, bucket.record, slice)) {
+        const { key, due, transition } = step;
         // A slice ends between two keys, because the versions of a key are judged together.
         if (scan.lastKey !== undefined && key !== scan.lastKey && clock.monotonicMs() >= endMs) return;
         scan.lastKey = key;
         pass.scannedVersions += 1;
-        if (due !== undefined) yield due;
+        if ((due ?? transition) !== undefined) yield step;
       }
       scan.isComplete = true;
     }
@@ -241,8 +253,17 @@ export class LifecyclePasses {
       if (isPermanent(bucket.record, due)) pass.deletedBytes += due.version.bytes;
       this.#count(due.kind);
     };
+    const move = async ({ version }: DueTransition) => {
+      if (!(await makeCold(kv, version, slice))) return;
+      pass.coldVersions = (pass.coldVersions ?? 0) + 1;
+      pass.coldBytes = (pass.coldBytes ?? 0) + version.record.bytes;
+    };
+    const apply = async ({ due, transition }: ScanStep) => {
+      if (due !== undefined) await expire(due);
+      if (transition !== undefined && appliesTransitions(bucket.record)) await move(transition);
+    };
     const atOnce = removalsAtOnce(bucket.record);
-    await eachBounded(dueInSlice(), { atOnce, maxBytes: MiB, bytesOf: () => 1 }, expire, { signal });
+    await eachBounded(dueInSlice(), { atOnce, maxBytes: MiB, bytesOf: () => 1 }, apply, { signal });
     pass.after = scan.lastKey ?? pass.after;
     return scan.isComplete;
   }

@@ -1,12 +1,13 @@
-/** Moves the objects of a bucket to its new placement. */
+/** Moves the objects of a bucket to its new placement, and cold objects to its cold placement. */
+import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { BackgroundJob, JobRules, JobRunner } from '../../base/jobs/runner.ts';
 import { counted } from '../../base/text/counted.ts';
 import { dayMs } from '../../base/units.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
-import { allMoves, type MoveRecord, moveCodec } from '../catalog/records/move.ts';
-import { collectRecords, restWhileEmpty, type Stored, scanRecords } from '../catalog/stored.ts';
+import { allMoves, type MoveRecord, readFirstMoves } from '../catalog/records/move.ts';
+import { restWhileEmpty, type Stored } from '../catalog/stored.ts';
 import { type MoveProgress, type MoveResult, moveObjects } from '../object/move-objects.ts';
 import { Pacer } from '../replica/core/pacing.ts';
 import { type Storage, usersAreServed } from '../startup/storage.ts';
@@ -34,8 +35,8 @@ export function startMovers(storage: Storage, jobs: Jobs, runner: JobRunner): vo
       if (await findMove(storage, bucket, signal)) await jobs.finished(startMove(storage, jobs, bucket), { signal });
     });
   runner.every('search for moves', rules, async (call) => {
-    const moves = await collectRecords(storage.context.kv, moveCodec, allMoves, call);
-    const buckets = new Set(moves.map(({ bucket }) => bucket));
+    const moves = await readFirstMoves(storage.context.kv, call);
+    const buckets = new Set(moves.map(({ record }) => record.bucket));
     for (const bucket of buckets.difference(movers)) movers.set(bucket, startMover(bucket));
     for (const [bucket, mover] of movers) {
       if (buckets.has(bucket)) continue;
@@ -61,12 +62,15 @@ async function moveBucket(storage: Storage, bucket: string, job: JobControl): Pr
   for (;;) {
     const move = await findMove(storage, bucket, job.signal);
     if (move === undefined) return;
-    const { left, unreadable, problems, failure } = await moveObjects(storage.context, move, progress, job);
+    const { left, unreadable, problems, failure, waitsFor } = await moveObjects(storage.context, move, progress, job);
     // A restart or an election must not end the command that watches the move.
     failingSinceMs = failure && (failingSinceMs ?? clock.monotonicMs());
     if (failure !== undefined && clock.monotonicMs() - (failingSinceMs ?? 0) >= minuteMs)
       throw notMoved(bucket, failure);
-    if (left > 0) await clock.sleep(retryMs, job);
+    // The other class may have been asked last, which has cleared the reason that the job shows.
+    for (const classId of waitsFor) await progress.mustWait(classId);
+    if (left === 0 && waitsFor.size > 0) await waitForClasses(storage, { move, classes: waitsFor, progress }, job);
+    else if (left > 0) await clock.sleep(retryMs, job);
     else if (unreadable > 0) {
       for (const { key, problem } of problems) job.find({ where: `s3://${bucket}/${key}`, problem });
       throw new CopysetError(
@@ -76,6 +80,22 @@ async function moveBucket(storage: Storage, bucket: string, job: JobControl): Pr
           '`copyset object lost` still lists.',
       );
     }
+  }
+}
+
+type Waiting = {
+  readonly move: Stored<MoveRecord>;
+  readonly classes: ReadonlySet<number>;
+  readonly progress: Required<MoveProgress>;
+};
+
+/** Another pass would only read the bucket's records again, until one of the classes is ready or the work changes. */
+async function waitForClasses(storage: Storage, { move, classes, progress }: Waiting, job: JobControl): Promise<void> {
+  for (;;) {
+    await storage.repair.clock.sleep(retryMs, job);
+    const now = await findMove(storage, move.record.bucket, job.signal);
+    if (now === undefined || !equalBytes(now.value, move.value)) return;
+    for (const classId of classes) if (!(await progress.mustWait(classId))) return;
   }
 }
 
@@ -91,22 +111,20 @@ async function findMove(
   bucket: string,
   signal: AbortSignal,
 ): Promise<Stored<MoveRecord> | undefined> {
-  for await (const move of scanRecords(storage.context.kv, moveCodec, allMoves, { signal }))
-    if (move.record.bucket === bucket) return move;
-  return undefined;
+  return (await readFirstMoves(storage.context.kv, { signal })).find(({ record }) => record.bucket === bucket);
 }
 
 /**
  * Returns the callbacks that track a move's progress. They abort the move if full volumes have blocked it for too long.
  */
-function progressOf(storage: Storage, job: JobControl): MoveProgress {
+function progressOf(storage: Storage, job: JobControl): Required<MoveProgress> {
   const { clock } = storage.repair;
   const throttle = createThrottle(storage, job);
-  const full = new Set<VolumeId>();
+  // Each class has its own full volumes, because a conversion that was reversed may need no space at all.
+  const full = new Map<number, Set<VolumeId>>();
   let fullSinceMs: number | undefined;
   let leftBytes = 0;
   let wasFull = false;
-  let target: number | undefined;
   return {
     expect: (bytes) => {
       leftBytes = bytes;
@@ -120,23 +138,21 @@ function progressOf(storage: Storage, job: JobControl): MoveProgress {
       await throttle();
     },
     mustWait: async (classId) => {
-      // A conversion that was reversed may need no space at all.
-      if (classId !== target) full.clear();
-      target = classId;
-      const reason = await whyMoveMustWait(storage.repair, classId, full, job);
+      const reason = await whyMoveMustWait(storage.repair, classId, full.get(classId) ?? new Set(), job);
       if (reason !== undefined) fullSinceMs = undefined;
       job.waitFor(reason);
       return reason !== undefined;
     },
     wasFull: () => wasFull,
-    onFull: (error) => {
+    onFull: (error, classId) => {
       wasFull = true;
       const { volumes = [] } = error.details as { readonly volumes?: readonly VolumeId[] };
-      for (const id of volumes) full.add(id);
+      const ofClass = full.getOrInsert(classId, new Set());
+      for (const id of volumes) ofClass.add(id);
       fullSinceMs ??= clock.monotonicMs();
       if (clock.monotonicMs() - fullSinceMs < fullTimeoutMs) return;
       // If the error names no volumes, it is the catalog that is full.
-      throw full.size === 0 ? error : noSpace(storage, full, leftBytes);
+      throw ofClass.size === 0 ? error : noSpace(storage, ofClass, leftBytes);
     },
   };
 }
@@ -147,8 +163,8 @@ function noSpace({ registry }: Storage, full: ReadonlySet<VolumeId>, leftBytes: 
   return new CopysetError(
     'disk.full',
     `No space on ${full.size === 1 ? 'volume' : 'volumes'} ${places}. The objects that are left stay where they are ` +
-      `and need up to ${gibibytes} GiB there. Add a volume of the same kind or free space, then run the command ` +
-      'again.',
+      `and need up to ${gibibytes} GiB there. Add a volume of the same kind or free space. The move tries again ` +
+      'every minute.',
   );
 }
 

@@ -6,6 +6,7 @@ import type { ClassLayout } from '../layout/layout.ts';
 import type { Storage } from '../startup/storage.ts';
 
 const volumesOf = memoize((layout: ClassLayout) => [...new Set(layout.copysets.flat())]);
+const withHoles = memoize(({ copysets, copies }: ClassLayout) => copysets.filter(({ length }) => length < copies));
 
 /**
  * Describes what a move into the class must wait for. Resolves with undefined if the move may go on. `full` has the
@@ -18,12 +19,9 @@ export async function whyMoveMustWait(
   options: CallOptions = {},
 ): Promise<string | undefined> {
   const layout = await layouts.current(classId, options);
-  if (layout.coded !== undefined) {
-    const offline = volumesOf(layout).find((id) => !registry.isAvailable(id));
-    if (offline !== undefined) return `volume ${offline}, which is offline`;
-    const hasHoles = layout.copysets.some(({ length }) => length < layout.copies);
-    if (hasHoles) return `another volume, because each block needs ${layout.copies}`;
-  }
+  const offline = volumesOf(layout).find((id) => !registry.isAvailable(id));
+  if (offline !== undefined) return `volume ${offline}, which is offline`;
+  if (withHoles(layout).length > 0) return `another volume, because each block needs ${layout.copies}`;
   const needed = [...full].filter((id) => volumesOf(layout).includes(id));
   using claim = await spaceGuard.claim(needed, { bytes: 0, isRepair: false }, options);
   return claim.refused.length === 0 ? undefined : `space on volume ${claim.refused[0]}`;

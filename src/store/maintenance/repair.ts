@@ -12,7 +12,7 @@ import { Rest } from '../../base/jobs/runner.ts';
 import { partitionCount, partitionOf } from '../../contracts/storage/block-name.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { repairMemory } from '../../contracts/storage/memory-needs.ts';
-import { classOf } from '../catalog/records/bucket.ts';
+import { ownClassesOf } from '../catalog/bucket-classes.ts';
 import { allRepairs } from '../catalog/repair-queue.ts';
 import { isEmptyRange } from '../catalog/stored.ts';
 import type { Revision } from '../kv/kv.ts';
@@ -66,7 +66,7 @@ export async function countUnderReplicated(
  * In a large store, the number is estimated from a sample.
  */
 async function countGaps(storage: Storage, layouts: readonly ClassLayout[], signal: AbortSignal): Promise<number> {
-  const used = new Set((await storage.context.buckets.all({ signal })).map(classOf));
+  const used = new Set((await storage.context.buckets.all({ signal })).flatMap(ownClassesOf));
   const short = layouts.filter((layout) => used.has(layout.classId) && isShort(layout)).map(({ classId }) => classId);
   let gaps = 0;
   for (const isUsed of [true, false]) {

@@ -15,10 +15,13 @@ import type { BucketChangeOptions, NotificationRule } from '../../contracts/s3/n
 import type { ErasureCode } from '../../contracts/storage/erasure-code.ts';
 import { codeOfClass, isCodedClass } from '../../contracts/storage/erasure-code.ts';
 import { type BucketId, newId } from '../../contracts/storage/ids.ts';
+import { defaultQuorum, showsAsCold } from '../catalog/bucket-classes.ts';
 import { addBucket, type BucketPlacement, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
 import { testEventPuts } from '../catalog/events.ts';
 import { keepsVersions, mayHaveSeveralNulls } from '../catalog/find-version.ts';
 import { refuseFrozenFork, refusePartialFork } from '../catalog/forks.ts';
+import { hasTransitions } from '../catalog/lifecycle/rules.ts';
+import { requireColdPlacement } from '../catalog/lifecycle/transition.ts';
 import { listUploads, listVersions } from '../catalog/listing.ts';
 import type { ListingGaps } from '../catalog/listing-gaps.ts';
 import { requireVersioning } from '../catalog/object-lock.ts';
@@ -121,6 +124,7 @@ export async function changeBucket(
       (field) => field in named || (field in (set ?? {}) && changed[field] !== bucket[field]),
     );
     if (isShared) requireHome(bucket);
+    if (needsColdPlacement(request.change)) requireColdPlacement(bucket);
     if (changed.writeQuorum !== bucket.writeQuorum && isCodedClass(classOf(bucket)))
       throw new CopysetError(
         'request.invalid',
@@ -133,6 +137,13 @@ export async function changeBucket(
   const changed = await changeBucketRecord(context.kv, name, change, request);
   if (request.testsWebhooks === true) await queueTestEvents(context, changed, request);
   return bucketInfo(changed);
+}
+
+function needsColdPlacement({ lifecycle, checkpointRules: change }: BucketChange): boolean {
+  return (
+    lifecycle?.rules.some(hasTransitions) === true ||
+    (change !== undefined && 'put' in change && change.put.cold === true)
+  );
 }
 
 /** The requester who stores a rule pays for the bucket's rules of that kind. Removing one does not move the charge. */
@@ -212,11 +223,6 @@ export function minQuorum(copies: number): number {
   return Math.min(copies, 2);
 }
 
-/** The default write quorum is a majority of the copies, and at least 2 if there are two or more copies. */
-export function defaultQuorum(copies: number): number {
-  return copies === 1 ? 1 : Math.max(2, Math.floor(copies / 2) + 1);
-}
-
 /** Returns the fields of a coded bucket's record. Every bucket has valid copies and a valid quorum. */
 export function codedPlacement(classId: number): BucketPlacement {
   const copies = present(codeOfClass(classId), 'the code of the class').parity + 1;
@@ -261,7 +267,10 @@ export async function listObjects(
   if (query.limit === 0) return { objects: [], commonPrefixes: [], next: undefined };
   const call = { signal: options.signal, team: options.requester?.team ?? '' };
   const { versions, commonPrefixes, next, hiddenRecords } = await context.gaps.list(context.kv, bucket, query, call);
-  return { objects: versions, commonPrefixes, next, hiddenRecords };
+  const objects = versions.map((each) =>
+    each.isCold && !showsAsCold(bucket, each) ? { ...each, isCold: false } : each,
+  );
+  return { objects, commonPrefixes, next, hiddenRecords };
 }
 
 export async function listObjectVersions(

@@ -263,6 +263,7 @@ async function commitCompletion(
       const version = {
         ...newVersion(record.key, object, { content, bytes, etag, checksum }),
         uploadId: tracksUsage(bucket.record) ? record.id : undefined,
+        isCold: record.isCold,
         parts: parts.length,
         partBytes,
         partDigests: checksum?.type === 'composite' ? digestsOf(parts) : undefined,

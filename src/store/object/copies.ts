@@ -16,6 +16,7 @@ import { giveAtEnd } from '../../base/memory/block-memory.ts';
 import { type PooledBuffer, unpooled } from '../../base/streams/byte-source.ts';
 import { checkKey } from '../../contracts/s3/names.ts';
 import { isCodedClass } from '../../contracts/storage/erasure-code.ts';
+import { grantedCold, placingFor } from '../catalog/bucket-classes.ts';
 import { type BucketCall, findBucket } from '../catalog/buckets.ts';
 import type { BlockRef } from '../catalog/codec.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
@@ -101,9 +102,10 @@ async function tryCopy(
   const reservedId = options.announce && reserveId(context.stamps, target);
   const announced = await announceWrite({ bucket: bucket.record, draft, reservedId }, options);
   const declared = options.headers && declaredHash(options.headers);
+  const isCold = grantedCold(bucket.record, options.isCold ?? source.isCold);
   return withSession(
     context,
-    bucket.record,
+    placingFor(bucket.record, { isCold }),
     async (session, call) => {
       if (declared !== undefined && declared !== declaredHash(source))
         await verifyDeclaredHash(context, declared, [{ ...original.readable, bytes }], call);
@@ -131,6 +133,7 @@ async function tryCopy(
         ...ofParts,
         encryption,
         contentId,
+        isCold,
       };
       const event = { name: 'ObjectCreated:Copy', origin: options.origin } as const;
       await options.toStandby?.finish(version, call);

@@ -3,6 +3,7 @@
 import { memoize } from '../../base/collections/memoize.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { isHeaderName, isHeaderText } from '../../base/net/header-syntax.ts';
+import { showsAsCold } from '../catalog/bucket-classes.ts';
 import { removesOnlyAtHome } from '../catalog/object-lock.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
@@ -51,7 +52,8 @@ export function listedBucket(bucket: BucketRecord): ListedBucket {
 }
 
 export function objectInfo(bucket: BucketRecord, version: VersionRecord): ObjectInfo {
-  return (bucket.versioning ?? 'never') === 'never' ? infoOfOnly(version) : infoOfVersion(version);
+  const info = (bucket.versioning ?? 'never') === 'never' ? infoOfOnly(version) : infoOfVersion(version);
+  return info.isCold && !showsAsCold(bucket, version) ? { ...info, isCold: false } : info;
 }
 
 /** Describes a version that was just written. Unlike `objectInfo`, it does not cache the result. */
@@ -78,6 +80,7 @@ export function infoOf(version: VersionRecord, versionId: string | undefined): O
     acl: version.acl ?? 'private',
     lock: version.lock,
     encryption: encryptionInfo(version.encryption),
+    isCold: version.isCold,
     versionId,
   };
 }
@@ -87,11 +90,11 @@ export function partInfo({ number, bytes, etag, modifiedAtMs, checksum }: PartRe
 }
 
 export function uploadInfo(upload: UploadRecord): UploadInfo {
-  const { id, key, startedAtMs, checksumKind, checksumType, acl, tags, lock, isInternal } = upload;
+  const { id, key, startedAtMs, checksumKind, checksumType, acl, tags, lock, isInternal, isCold } = upload;
   const isAnnounced = checksumKind !== undefined && checksumType !== undefined;
   const checksum = isAnnounced ? { kind: checksumKind, type: checksumType } : undefined;
   const encryption = encryptionInfo(upload.encryption);
-  return { id, key, startedAtMs, acl, tags, lock, checksum, encryption, isInternal };
+  return { id, key, startedAtMs, acl, tags, lock, checksum, encryption, isInternal, isCold };
 }
 
 export function haveSameTags(left: Tags | undefined, right: Tags): boolean {

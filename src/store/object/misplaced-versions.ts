@@ -1,10 +1,11 @@
 /**
- * Finds the versions that a move has yet to handle. It stores how far it has scanned, and which versions before that
- * point have not moved. So neither a restart nor a few objects that cannot move cost another scan of the bucket.
+ * Finds the versions that a conversion has yet to handle. It stores how far it has scanned, and which versions before
+ * that point have not moved. So neither a restart nor a few objects that cannot move cost another scan of the bucket.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { successor } from '../../base/bytes.ts';
 import { throwIfBug } from '../../base/errors.ts';
+import { isMisplaced } from '../catalog/bucket-classes.ts';
 import {
   bytesField,
   defineRecord,
@@ -34,7 +35,7 @@ const fields = {
 
 type Position = RecordOf<typeof fields>;
 const codec = defineRecord('position of a move', 1, fields);
-const placeDecoder = versionCodec.only('classId', 'bytes', 'isDeleteMarker');
+const placeDecoder = versionCodec.only('classId', 'isCold', 'bytes', 'isDeleteMarker');
 /** The stored position does not advance while more versions than this have not moved. */
 const maxUnmoved = 200;
 
@@ -73,7 +74,7 @@ export class MisplacedVersions {
       this.#leftBytes = last.leftBytes;
     } else {
       for await (const { record } of scanRecords(this.#kv, placeDecoder, versionsIn(this.#bucket.id), this.#call))
-        if (this.#isMisplaced(record)) this.#leftBytes += record.bytes;
+        if (isMisplaced(this.#bucket, record)) this.#leftBytes += record.bytes;
     }
     return this.#leftBytes;
   }
@@ -81,14 +82,14 @@ export class MisplacedVersions {
   async *scan(): AsyncGenerator<Stored<VersionRecord>> {
     for (const key of [...(this.#unmoved ?? [])]) {
       const version = await readRecord(this.#kv, versionCodec, key, this.#call);
-      if (version !== undefined && this.#isMisplaced(version.record)) yield version;
+      if (version !== undefined && isMisplaced(this.#bucket, version.record)) yield version;
       else this.#unmoved?.delete(key);
     }
     const { to } = versionsIn(this.#bucket.id);
     for await (const page of scanPages(this.#kv, { from: this.#from, to }, this.#call)) {
       for (const { key, value } of page) {
         this.#from = successor(key);
-        if (!this.#isMisplaced(placeDecoder.decode(value))) continue;
+        if (!isMisplaced(this.#bucket, placeDecoder.decode(value))) continue;
         if (this.#unmoved?.add(key).size === maxUnmoved + 1) this.#unmoved = undefined;
         yield { key, value, record: versionCodec.decode(value) };
         await this.#store('advance');
@@ -113,9 +114,5 @@ export class MisplacedVersions {
     const reached = { from: this.#from, unmoved: [...this.#unmoved], leftBytes: this.#leftBytes };
     const validity = { stamp: this.#stamp, classId: classOf(this.#bucket), incarnation: this.#incarnation };
     await this.#stored[how]({ ...validity, ...reached }, this.#call);
-  }
-
-  #isMisplaced({ isDeleteMarker, classId }: Pick<VersionRecord, 'isDeleteMarker' | 'classId'>): boolean {
-    return !isDeleteMarker && classId !== classOf(this.#bucket);
   }
 }

@@ -1,22 +1,26 @@
 /**
- * Moves a bucket's objects into the bucket's new placement class after its rule, its copies or its erasure code have
- * changed. Each object is read, verified and written to all volumes of its new copysets. A single commit then replaces
- * its block references. Until that commit, readers use the old blocks, which garbage collection deletes later. An
- * object is therefore always complete in one of the two classes.
+ * Moves a bucket's objects into the classes in which they belong, after its placement has changed or after they have
+ * become cold. Each object is read, verified and written to all volumes of its new copysets. A single commit then
+ * replaces its block references. Until that commit, readers use the old blocks, which garbage collection deletes later.
+ * An object is therefore always complete in one of the two classes.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
+import type { ClassId } from '../../contracts/storage/block-address.ts';
+import { classFor, ownClassesOf, placingFor } from '../catalog/bucket-classes.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { type BucketRecord, classOf, fullQuorumOf } from '../catalog/records/bucket.ts';
-import type { MoveRecord } from '../catalog/records/move.ts';
+import { isConversion, type MoveRecord, movesIn } from '../catalog/records/move.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
-import { type Stored, unchanged } from '../catalog/stored.ts';
+import { deleteRange, type Stored, unchanged } from '../catalog/stored.ts';
 import { changeContent } from '../catalog/versions.ts';
+import { withRetriedReads } from '../kv/retried-reads.ts';
 import { WriteSession } from './content/write-session.ts';
 import type { ObjectContext } from './context.ts';
 import { moveContent } from './copies.ts';
 import { MisplacedVersions } from './misplaced-versions.ts';
+import { countQueuedBytes, scanQueued } from './queued-versions.ts';
 
 const largeBytes = 8 * 2 ** 20;
 
@@ -33,16 +37,18 @@ export type MoveProgress = {
   /** Called after each moved object. The move waits for the returned promise before it continues. */
   onObject(bytes: number): Promise<void>;
   /** Called after each object for which there is no space. May throw to end the move. */
-  onFull(error: CopysetError): void;
+  onFull(error: CopysetError, classId: ClassId): void;
   /** Whether `onFull` was ever called. Large objects then move one at a time, because several may never fit. */
   wasFull?(): boolean;
-  /** Asked before each object. If it resolves with true, the remaining objects are left for the next call. */
+  /** Asked before each object. If it resolves with true, the objects for this class are left for the next call. */
   mustWait?(classId: number): Promise<boolean>;
 };
 
 export type MoveResult = {
-  /** Objects that could not be moved now, for example because a volume has no space. At least 1 after a stop. */
+  /** Objects that could not be moved now, for example because a volume has no space. */
   readonly left: number;
+  /** The classes for which further objects were not tried, because `mustWait` said so. */
+  readonly waitsFor: ReadonlySet<ClassId>;
   /** The number of objects that have a block without any intact copy. Retrying these immediately would not help. */
   readonly unreadable: number;
   /** The keys and error messages of the first `maxProblems` unreadable objects. */
@@ -53,7 +59,7 @@ export type MoveResult = {
 
 const maxProblems = 1_000;
 
-/** Moves all objects that can be moved now. */
+/** Moves all objects that can be moved now. `move` is the bucket's conversion, or else its first queued move. */
 export async function moveObjects(
   context: ObjectContext,
   move: Stored<MoveRecord>,
@@ -61,61 +67,94 @@ export async function moveObjects(
   options: CallOptions = {},
 ): Promise<MoveResult> {
   const bucket = await bucketOf(context, move.record, options);
-  const result =
-    bucket === undefined
-      ? { left: 0, unreadable: 0, problems: [] }
-      : await moveAll(context, { bucket, stamp: move.record.stamp }, progress, options);
-  // If another object has been added to the old class in the meantime, the bucket's move record has changed. This
-  // commit then fails, and the record remains for the next call.
-  if (result.left + result.unreadable === 0)
-    await context.kv.commit({ expect: [unchanged(move)], delete: [move.key] }, options);
-  return result;
+  const pass: Pass = { left: 0, unreadable: 0, problems: [], waitsFor: new Set() };
+  if (bucket === undefined) await deleteRange(context.kv, movesIn(move.record.bucketId), [], options);
+  else {
+    const moving = { context, bucket, progress, pass, options };
+    if (isConversion(move)) await convert(moving, move);
+    // Objects that a conversion cannot move must not hold up the queue.
+    if (!isConversion(move) || (bucket.cold !== undefined && pass.left + pass.unreadable > 0)) await moveQueued(moving);
+  }
+  return pass;
 }
 
-async function moveAll(
-  context: ObjectContext,
-  { bucket, stamp }: { readonly bucket: BucketRecord; readonly stamp: number },
-  progress: MoveProgress,
-  options: CallOptions,
-): Promise<MoveResult> {
-  let [left, unreadable] = [0, 0];
-  const problems: { key: string; problem: string }[] = [];
-  if (await progress.mustWait?.(classOf(bucket))) return { left: 1, unreadable, problems };
-  const misplaced = new MisplacedVersions(context, bucket, stamp, options);
+type Pass = { -readonly [Field in keyof MoveResult]: MoveResult[Field] } & {
+  readonly problems: MoveResult['problems'][number][];
+  readonly waitsFor: Set<ClassId>;
+};
+
+type Moving = {
+  readonly context: ObjectContext;
+  readonly bucket: BucketRecord;
+  readonly progress: MoveProgress;
+  readonly pass: Pass;
+  readonly options: CallOptions;
+};
+
+async function convert(moving: Moving, move: Stored<MoveRecord>): Promise<void> {
+  const { context, bucket, progress, pass, options } = moving;
+  const classes = ownClassesOf(bucket);
+  for (const classId of classes) if (await progress.mustWait?.(classId)) pass.waitsFor.add(classId);
+  if (pass.waitsFor.size === classes.length) return;
+  // A class that has to wait may get no object at all.
+  pass.waitsFor.clear();
+  const misplaced = new MisplacedVersions(context, bucket, move.record.stamp, options);
   progress.expect(await misplaced.begin());
+  await moveAll(moving, misplaced.scan(), { classes: classes.length, onMoved: (each) => misplaced.noteMoved(each) });
+  const isComplete = pass.left + pass.unreadable + pass.waitsFor.size === 0;
+  await misplaced.end({ isComplete });
+  // If another object has been added to the old class in the meantime, the bucket's move record has changed. This
+  // commit then fails, and the record remains for the next call.
+  if (isComplete) await context.kv.commit({ expect: [unchanged(move)], delete: [move.key] }, options);
+}
+
+async function moveQueued(moving: Moving): Promise<void> {
+  const { context, bucket, progress, pass, options } = moving;
+  if (pass.waitsFor.size > 0) return;
+  const kv = withRetriedReads(context.kv, context.clock);
+  const bytes = await countQueuedBytes(kv, bucket, options);
+  if (bytes > 0) progress.expect(bytes);
+  await moveAll(moving, scanQueued(kv, bucket, options), { classes: 1 });
+}
+
+/** The work stops when this many `classes` have to wait. Until then, the versions for the others go on moving. */
+type MoveOptions = { readonly classes: number; readonly onMoved?: (version: Stored<VersionRecord>) => void };
+
+async function moveAll(
+  { context, bucket, progress, pass, options }: Moving,
+  versions: AsyncIterable<Stored<VersionRecord>>,
+  { classes, onMoved }: MoveOptions,
+): Promise<void> {
   let isReplaced = false;
-  let failure: MoveResult['failure'];
   const work = async (version: Stored<VersionRecord>) => {
+    const { key, bytes } = version.record;
     const outcome = await moveVersion(context, bucket, version, options);
     isReplaced ||= outcome === 'replaced';
     if (outcome === true) {
-      misplaced.noteMoved(version);
-      await progress.onObject(version.record.bytes);
-    } else if (outcome === false || outcome === 'replaced') left += 1;
+      onMoved?.(version);
+      await progress.onObject(bytes);
+    } else if (outcome === false || outcome === 'replaced') pass.left += 1;
     else if (outcome.code === 'disk.full') {
-      left += 1;
-      progress.onFull(outcome);
+      pass.left += 1;
+      progress.onFull(outcome, classFor(bucket, version.record));
     } else if (outcome.code !== 'block.unavailable') {
-      left += 1;
-      failure ??= { key: version.record.key, error: outcome };
-    } else {
-      unreadable += 1;
-      if (problems.length < maxProblems) problems.push({ key: version.record.key, problem: outcome.message });
+      pass.left += 1;
+      pass.failure ??= { key, error: outcome };
+    } else if (!pass.problems.some((each) => each.key === key && each.problem === outcome.message)) {
+      pass.unreadable += 1;
+      if (pass.problems.length < maxProblems) pass.problems.push({ key, problem: outcome.message });
     }
   };
   const untilStopped = async function* () {
-    for await (const version of misplaced.scan()) {
-      if (isReplaced || (await progress.mustWait?.(classOf(bucket)))) {
-        left += 1;
-        return;
-      }
-      yield version;
+    for await (const version of versions) {
+      if (isReplaced) return;
+      const classId = classFor(bucket, version.record);
+      if (!pass.waitsFor.has(classId) && !(await progress.mustWait?.(classId))) yield version;
+      else if (pass.waitsFor.add(classId).size >= classes) return;
     }
   };
   const maxBytes = progress.wasFull?.() ? largeBytes : bounds.maxBytes;
   await eachBounded(untilStopped(), { ...bounds, maxBytes }, work, options);
-  await misplaced.end({ isComplete: left + unreadable === 0 });
-  return { left, unreadable, problems, failure };
 }
 
 /** Returns the bucket that is being moved, or undefined if it has been deleted. */
@@ -143,16 +182,14 @@ async function moveVersion(
   version: Stored<VersionRecord>,
   options: CallOptions,
 ): Promise<boolean | 'replaced' | CopysetError> {
-  const session = new WriteSession(context, {
-    classId: classOf(bucket),
-    quorum: fullQuorumOf(bucket),
-    isBackground: true,
-  });
+  const placing = placingFor(bucket, version.record);
+  const classId = classOf(placing);
+  const session = new WriteSession(context, { classId, quorum: fullQuorumOf(placing), isBackground: true });
   try {
     const content = await moveContent(context, session, { source: version.record, options });
     // Another node may already have finished a later move. Nothing would then bring this version back.
     const current = await findBucket(context.kv, bucket.name, options);
-    if (classOf(current.record) !== classOf(bucket)) return 'replaced';
+    if (classFor(current.record, version.record) !== classId) return 'replaced';
     const change = { version, content, expect: [unchanged(current)] };
     const committing = { ...options, contents: [content] };
     return await session.commit((guard) => changeContent(context.kv, { ...change, guard }, options), committing);

@@ -4,6 +4,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { checkKey } from '../../contracts/s3/names.ts';
 import { type Fence, planFences } from '../catalog/app-locks.ts';
+import { grantedCold, type Placing, placingFor } from '../catalog/bucket-classes.ts';
 import { type BucketCall, findBucket } from '../catalog/buckets.ts';
 import { counted, versionCharge } from '../catalog/charges.ts';
 import { changeEvent, putEvent } from '../catalog/events.ts';
@@ -65,12 +66,12 @@ import type {
 /** Runs a write request with a timeout and a write session. The session is ended even if the request fails. */
 export async function withSession<T>(
   context: ObjectContext,
-  bucket: Pick<BucketRecord, 'classId' | 'copies' | 'writeQuorum'>,
+  placing: Placing,
   work: (session: WriteSession, options: CallOptions) => Promise<T>,
   options: CallOptions & WithStandby,
 ): Promise<T> {
   using limit = writeDeadline(context.clock, context.limits.requestDeadlineMs, options, context.pace);
-  const session = new WriteSession(context, { classId: classOf(bucket), quorum: bucket.writeQuorum });
+  const session = new WriteSession(context, { classId: classOf(placing), quorum: placing.writeQuorum });
   try {
     return await work(session, { signal: limit.signal });
   } finally {
@@ -98,9 +99,10 @@ export async function putObject(
   // arrives.
   found.catch(() => undefined);
   if (condition !== undefined || bucket.record.quotaBytes !== undefined) await found;
+  const isCold = grantedCold(bucket.record, object.isCold);
   return await withSession(
     context,
-    bucket.record,
+    placingFor(bucket.record, { isCold }),
     async (session, call) => {
       const { blockBytes, md5Etags } = bucket.record;
       const quota = bucket.record.quotaBytes === undefined ? undefined : (await found).quota;
@@ -124,7 +126,7 @@ export async function putObject(
         const cipher = stream && { key: stream.key, streams: [{ number: stream.number, bytes: written.bytes }] };
         await verifyDeclaredHash(context, declared, [{ ...written, cipher }], call);
       }
-      const version = { ...newVersion(key, object, written), ...(secret && { encryption: secret.record }) };
+      const version = { ...newVersion(key, object, written), isCold, ...(secret && { encryption: secret.record }) };
       await options.toStandby?.finish(version, call);
       const commit = {
         session,

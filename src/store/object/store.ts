@@ -106,6 +106,8 @@ export type ObjectInfo = Expiring & {
   readonly acl: CannedAcl;
   readonly lock?: VersionLock | undefined;
   readonly encryption?: EncryptionInfo | undefined;
+  /** Whether the storage class is `STANDARD_IA`. See `showsAsCold` in catalog/bucket-classes.ts. */
+  readonly isCold?: boolean | undefined;
   /** Undefined if the bucket never had versioning. A version written while versioning was off has the id `null`. */
   readonly versionId: VersionId | undefined;
   /** Only `get` and `head` set this field, and only in a replicated bucket. */
@@ -316,7 +318,7 @@ export type ListQuery = {
 
 /** The data of an object in a listing. */
 export type ListedObject = Pick<ObjectInfo, 'key' | 'bytes' | 'etag' | 'modifiedAtMs'> &
-  Partial<Pick<ObjectInfo, 'checksum'>> &
+  Partial<Pick<ObjectInfo, 'checksum' | 'isCold'>> &
   Pick<ObjectHeaders, 'metadata'>;
 
 export type ListPage = {
@@ -368,6 +370,7 @@ export type UploadInfo = Expiring &
     readonly tags?: Tags | undefined;
     readonly lock?: VersionLock | undefined;
     readonly encryption?: EncryptionInfo | undefined;
+    readonly isCold?: boolean | undefined;
   };
 
 export type UploadChecksum = { readonly kind: ChecksumKind; readonly type: ObjectChecksum['type'] };
@@ -497,6 +500,8 @@ export type NewObject = {
   readonly lock?: VersionLock | undefined;
   /** The default is that of the bucket, also for a copy. */
   readonly encryption?: EncryptionRequest | undefined;
+  /** Asks for the bucket's cold placement, if it has one. A copy is by default as cold as its source. */
+  readonly isCold?: boolean | undefined;
 };
 
 /** The upload remembers the fence, and its completion checks it. */

@@ -5,12 +5,13 @@ import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { checkKey } from '../../contracts/s3/names.ts';
 import { newId, type UploadId } from '../../contracts/storage/ids.ts';
 import { planFences } from '../catalog/app-locks.ts';
+import { classFor, grantedCold, type Placing, placingFor } from '../catalog/bucket-classes.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { refuseFrozenFork } from '../catalog/forks.ts';
 import { uploadExpiration } from '../catalog/lifecycle/rules.ts';
 import { addUpload, putPart, removeUpload } from '../catalog/parts.ts';
 import { quotaCheck } from '../catalog/quotas.ts';
-import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
+import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { isPassive, requireHome, requireSiteOfUploads, requireWriter } from '../catalog/replicated.ts';
 import { maxAttempts, readRecord, type Stored } from '../catalog/stored.ts';
 import {
@@ -82,7 +83,9 @@ export async function createUpload(
     const startedAtMs = context.stamps.next().modifiedAtMs;
     const { id: bucketId, sites } = bucket.record;
     const isLogged = sites?.standby !== undefined || undefined;
-    const record = { ...upload, startedAtMs, bucketId, classId: classOf(bucket.record), encryption, isLogged };
+    const isCold = grantedCold(bucket.record, request.isCold);
+    const classId = classFor(bucket.record, { isCold });
+    const record = { ...upload, startedAtMs, bucketId, classId, isCold, encryption, isLogged };
     const added = await addUpload(context.kv, { bucket, upload: record, stamps: context.stamps }, options);
     if (added === undefined) continue;
     context.recentUploads.remember(added);
@@ -189,11 +192,10 @@ async function storePart(
   );
 }
 
-/**
- * Returns the bucket with the placement class that it had when the upload began. All parts are stored in that class.
- */
-export function placedAs(bucket: BucketRecord, { classId = bucket.classId }: UploadRecord): BucketRecord {
-  return { ...bucket, classId };
+/** Returns the upload's placement, with the class that this had when the upload began. All parts are stored there. */
+export function placedAs(bucket: BucketRecord, upload: UploadRecord): Placing {
+  const { classId, copies, writeQuorum } = placingFor(bucket, upload);
+  return { classId: upload.classId ?? classId, copies, writeQuorum };
 }
 
 /** Clients of a mirror read the parts of an internal upload, and its completion does not verify them again. */

@@ -1,6 +1,7 @@
 /** Derives the settings of new buckets from the store's record and the server's options. */
+
+import { defaultQuorum } from '../catalog/bucket-classes.ts';
 import type { StoreEntry } from '../catalog/records/store-entry.ts';
-import { defaultQuorum } from '../object/buckets.ts';
 import type { ObjectContext } from '../object/context.ts';
 import { copiesRuleOf } from '../replica/core/default-copies.ts';
 

@@ -2,6 +2,7 @@
 
 import { memoize } from '../../../base/collections/memoize.ts';
 import { decodeWords, encodeWords } from '../../../contracts/s3/encoded-words.ts';
+import { coldClass, isColdClass, storageClassHeader } from '../../../contracts/s3/storage-class.ts';
 import type { VersionReplication } from '../../../store/object/replication-info.ts';
 import type { ObjectHeaders, ObjectInfo } from '../../../store/object/store.ts';
 import { s3Error } from '../errors.ts';
@@ -91,12 +92,18 @@ function textOf(name: string, value: string): string {
   return text;
 }
 
+/** Whether the request names the class of the cold placement. As in S3, a copy does not inherit its source's class. */
+export function asksForCold(headers: HeaderFields): boolean {
+  return isColdClass(headers.get(storageClassHeader));
+}
+
 /** The response headers of GET and HEAD, except those for the length, range, checksum and replication. */
 export const objectReplyHeaders = memoize((info: ObjectInfo): Readonly<Record<string, string>> => {
   return {
     ...validators(info),
     ...tagCount(info),
     ...expirationHeaders(info),
+    ...(info.isCold === true && { [storageClassHeader]: coldClass }),
     'accept-ranges': 'bytes',
     ...storedHeaders(info.headers),
   };

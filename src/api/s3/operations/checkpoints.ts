@@ -194,6 +194,7 @@ const ruleTypes: Readonly<Record<string, string>> = {
   sites: 'number',
   graceMs: 'number',
   allowsSmaller: 'boolean',
+  cold: 'boolean',
 } satisfies Record<keyof CheckpointRule, string>;
 
 /** The store checks the values. Unknown fields are refused, because a misspelled `every` would delete too much. */

@@ -17,7 +17,13 @@ import {
   sourceKeyOf,
 } from '../fields/encryption.ts';
 import { expirationHeaders } from '../fields/expiration.ts';
-import { objectHeaderNames, quoteEtag, readObjectHeaders, websiteRedirect } from '../fields/object-headers.ts';
+import {
+  asksForCold,
+  objectHeaderNames,
+  quoteEtag,
+  readObjectHeaders,
+  websiteRedirect,
+} from '../fields/object-headers.ts';
 import { headerLock, lockHeaderNames, lockPermissions } from '../fields/object-lock.ts';
 import { isoTime, newVersionHeaders, partNumberField, uploadPath } from '../fields/values.ts';
 import type { LateHeaders } from '../late-headers.ts';
@@ -76,7 +82,7 @@ const copyObject = {
     await refuseNoChange(call, from, replaced);
     const acl = await newObjectAcl(call);
     const source = { ...from, ...sourceKeyOf(call.headers) };
-    const options = { ...replaced, acl, lock: headerLock(call.headers) };
+    const options = { ...replaced, acl, lock: headerLock(call.headers), isCold: asksForCold(call.headers) };
     return lateReply((late) => copy(call, source, options, late).catch(refuseDeleteMarker));
   },
 } as const satisfies Operation<ObjectTarget>;

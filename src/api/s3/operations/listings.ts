@@ -2,6 +2,7 @@
 
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import type { ConditionValues } from '../../../contracts/policy/action.ts';
+import { storageClassOf } from '../../../contracts/s3/storage-class.ts';
 import { elements, escapeXml, WrittenXml, type XmlFields } from '../../../contracts/s3/write-xml.ts';
 import type {
   ListedObject,
@@ -121,12 +122,12 @@ function pageElements(query: Call['query'], page: ListPage): XmlFields {
 /** Writes the elements of `objectElements` from a template, which is several times faster for a page of 1,000 keys. */
 function* contents(objects: ListPage['objects'], encode: Format['encode'], shownOwner?: XmlFields): Generator<string> {
   const time = isoTimes();
-  const end = `</Size>${elements({ StorageClass: 'STANDARD', Owner: shownOwner })}</Contents>`;
-  for (const { key, modifiedAtMs, etag, checksum, bytes } of objects) {
+  const end = `</StorageClass>${elements({ Owner: shownOwner })}</Contents>`;
+  for (const { key, modifiedAtMs, etag, checksum, bytes, isCold } of objects) {
     let text = `<Contents><Key>${escapeXml(encode(key))}</Key><LastModified>${time(modifiedAtMs)}`;
     text += `</LastModified><ETag>&quot;${escapeXml(etag)}&quot;</ETag>`;
     if (checksum !== undefined) text += elements(uploadChecksumElements(checksum));
-    yield `${text}<Size>${bytes}${end}`;
+    yield `${text}<Size>${bytes}</Size><StorageClass>${storageClassOf({ isCold })}${end}`;
   }
 }
 
@@ -244,7 +245,7 @@ type ListedFields = Omit<ListedObject, 'metadata'>;
 
 /** The elements that follow an object's key in a listing. `time` is the listing's function for formatting times. */
 function objectElements(
-  { modifiedAtMs, etag, checksum, bytes }: ListedFields,
+  { modifiedAtMs, etag, checksum, bytes, isCold }: ListedFields,
   time: (atMs: number) => string,
 ): XmlFields {
   return {
@@ -252,7 +253,7 @@ function objectElements(
     ETag: quoteEtag(etag),
     ...uploadChecksumElements(checksum),
     Size: bytes,
-    StorageClass: 'STANDARD',
+    StorageClass: storageClassOf({ isCold }),
   };
 }
 

@@ -1,7 +1,9 @@
 /** Multipart uploads (docs.aws.amazon.com/AmazonS3/latest/userguide/mpuoverview.html). */
+
 import { type Computation, mapping } from '../../../base/async/computation.ts';
 import { computeInSteps } from '../../../base/async/steps.ts';
 import { isCopysetError } from '../../../base/errors.ts';
+import { storageClassOf } from '../../../contracts/s3/storage-class.ts';
 import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
 import type {
   Announcement,
@@ -39,7 +41,14 @@ import {
 } from '../fields/encryption.ts';
 import { abortHeaders, expirationHeaders } from '../fields/expiration.ts';
 import { readFence } from '../fields/fence.ts';
-import { checksEtags, objectHeaderNames, quoteEtag, readObjectHeaders, unquoteEtag } from '../fields/object-headers.ts';
+import {
+  asksForCold,
+  checksEtags,
+  objectHeaderNames,
+  quoteEtag,
+  readObjectHeaders,
+  unquoteEtag,
+} from '../fields/object-headers.ts';
 import { headerLock, lockHeaderNames, lockPermissions } from '../fields/object-lock.ts';
 import {
   countField,
@@ -113,6 +122,7 @@ const createMultipartUpload = {
       lock: headerLock(headers),
       fence: readFence(headers),
       encryption: newEncryption(headers),
+      isCold: asksForCold(headers),
     });
     const document = { Bucket: bucket, Key: key, UploadId: printUploadId(id, call.ownSite) };
     const { upload } = await store.listParts({ bucket, key, id }, 0, { signal, limit: 0, orFinished: true });
@@ -280,7 +290,7 @@ const listParts = {
       UploadId: query.get('uploadId'),
       Initiator: owner,
       Owner: owner,
-      StorageClass: 'STANDARD',
+      StorageClass: storageClassOf(found.upload),
       ...uploadChecksumElements(found.upload.checksum),
       PartNumberMarker: after,
       NextPartNumberMarker: parts.at(-1)?.number ?? after,
@@ -369,7 +379,7 @@ function nextElements({ next }: UploadPage, encode: (name: string) => string, si
 }
 
 function uploadElements(
-  { id, key, startedAtMs, checksum }: UploadInfo,
+  { id, key, startedAtMs, checksum, isCold }: UploadInfo,
   encode: (name: string) => string,
   site: string | undefined,
 ): XmlFields {
@@ -378,7 +388,7 @@ function uploadElements(
     UploadId: printUploadId(id, site),
     Initiator: owner,
     Owner: owner,
-    StorageClass: 'STANDARD',
+    StorageClass: storageClassOf({ isCold }),
     Initiated: isoTime(startedAtMs),
     ...uploadChecksumElements(checksum),
   };

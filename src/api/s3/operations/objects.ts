@@ -1,5 +1,7 @@
 /** Writes and reads objects. */
+
 import { isCopysetError } from '../../../base/errors.ts';
+import { storageClassOf } from '../../../contracts/s3/storage-class.ts';
 import type { XmlFields } from '../../../contracts/s3/write-xml.ts';
 import { requireCustomerKey } from '../../../store/object/encryption/encryption.ts';
 import { resolveReadRange } from '../../../store/object/info.ts';
@@ -29,6 +31,7 @@ import {
 } from '../fields/encryption.ts';
 import { expirationHeaders } from '../fields/expiration.ts';
 import {
+  asksForCold,
   checksObjectEtag,
   notModifiedHeaders,
   objectHeaderNames,
@@ -80,7 +83,8 @@ export const putObject = {
     const lock = headerLock(headers);
     if (lock !== undefined) requireChecksum(headers);
     const encryption = newEncryption(headers);
-    const object = { body, headers: readObjectHeaders(headers), tags: headerTags(headers), acl, lock, encryption };
+    const attributes = { tags: headerTags(headers), acl, lock, encryption, isCold: asksForCold(headers) };
+    const object = { body, headers: readObjectHeaders(headers), ...attributes };
     const options = {
       signal,
       requester: call.requester,
@@ -340,7 +344,7 @@ const attributes = {
   ETag: ({ etag }) => ({ ETag: etag }),
   Checksum: ({ checksum }) => (checksum === undefined ? {} : { Checksum: plainChecksumElements(checksum) }),
   ObjectParts: (info, headers) => (info.partBytes.length === 0 ? {} : { ObjectParts: objectParts(info, headers) }),
-  StorageClass: () => ({ StorageClass: 'STANDARD' }),
+  StorageClass: (info) => ({ StorageClass: storageClassOf(info) }),
   ObjectSize: ({ bytes }) => ({ ObjectSize: bytes }),
 } as const satisfies Record<string, (info: ObjectInfo, headers: HeaderFields) => XmlFields>;
 

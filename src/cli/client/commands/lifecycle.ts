@@ -74,7 +74,13 @@ function describe({ action, key, versionId, kind, bytes, dueAtMs }: LifecycleEff
 }
 
 const subjects = { current: 'objects', noncurrent: 'old versions', marker: 'delete markers', upload: 'uploads' };
-const verbs = { delete: 'deletes', hide: 'adds delete markers to', abort: 'aborts', keep: 'skips locked or committed' };
+const verbs = {
+  delete: 'deletes',
+  hide: 'adds delete markers to',
+  abort: 'aborts',
+  keep: 'skips locked or committed',
+  move: 'moves',
+};
 
 const totalColumns: readonly Column<Total>[] = [
   { head: 'RULE', cell: ({ ruleId }) => ruleId },

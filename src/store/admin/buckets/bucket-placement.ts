@@ -1,4 +1,6 @@
-/** Chooses the placement class of a bucket: its copies or its erasure code, and the kinds of volumes that store it. */
+/**
+ * Chooses the ordinary and the cold placement of a bucket: their copies or erasure codes, and their kinds of volumes.
+ */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, needsForce } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
@@ -14,13 +16,17 @@ import {
   parseCode,
   printCode,
 } from '../../../contracts/storage/erasure-code.ts';
+import { coldPlacementLevel } from '../../../contracts/storage/format-level.ts';
+import { hasRaisedQuorum, placingFor, quorumFor } from '../../catalog/bucket-classes.ts';
 import { type BucketPlacement, changeBucket, findBucket, placeBucket } from '../../catalog/buckets.ts';
+import { requireEnabledLevel } from '../../catalog/format-level.ts';
+import { hasTransitions } from '../../catalog/lifecycle/rules.ts';
 import { readPlacement } from '../../catalog/placement.ts';
 import { type BucketRecord, bucketKey, classOf } from '../../catalog/records/bucket.ts';
 import { kindOf, type VolumeEntry } from '../../catalog/records/volume-entry.ts';
 import { type ClassLayout, type PlacementRule, parseRule, printClass, printRule } from '../../layout/layout.ts';
 import { startMove } from '../../maintenance/move-buckets.ts';
-import { codedPlacement, defaultQuorum } from '../../object/buckets.ts';
+import { codedPlacement } from '../../object/buckets.ts';
 import { classWithRule, type PlacementClass, previewClass } from '../../replica/change-volumes.ts';
 import { type CodedClass, requireFit } from '../../replica/core/code-fit.ts';
 import { weakening } from '../../replica/core/may-fail.ts';
@@ -77,67 +83,125 @@ export async function* changePlacement(
   options: CallOptions,
 ): AsyncGenerator<PlacementProgress> {
   const { storage, jobs } = deps;
-  const { kv, stamps } = storage.context;
-  const { record } = await findBucket(kv, request.bucket, options);
-  const { usableBytes, ...placement } = await prepareClass(deps, record, request, options);
-  await storage.layouts.refresh(classOf(placement), options);
-  const choice = request.copies === undefined ? {} : { hasChosenCopies: true };
-  const change = { placement: { ...placement, ...choice }, stamp: stamps.next().stamp };
-  if (classOf(placement) !== classOf(record)) await placeBucket(kv, record.name, change, options);
-  else if (request.copies !== undefined && record.hasChosenCopies !== true)
-    await changeBucket(kv, record.name, (bucket) => ({ ...bucket, ...choice }), options);
+  const { record } = await findBucket(storage.context.kv, request.bucket, options);
+  const place = request.cold === true ? placeCold : placeOrdinary;
+  const usableBytes = await place(deps, record, request, options);
   for await (const progress of jobs.follow(startMove(storage, jobs, record.name), options))
     yield { ...progress, usableBytes };
 }
 
-async function prepareClass(
+/** Stores a placement, and resolves with the bytes that a coded class can still take. */
+type Place = (
   deps: PlacementDependencies,
   bucket: BucketRecord,
   request: NewPlacement,
   options: CallOptions,
+) => Promise<number | undefined>;
+
+const placeOrdinary: Place = async (deps, bucket, request, options) => {
+  const { kv, stamps } = deps.storage.context;
+  const { usableBytes, ...placement } = await prepareClass(deps, { bucket, isCold: false }, request, options);
+  const choice = request.copies === undefined ? {} : { hasChosenCopies: true };
+  const change = { placement: { ...placement, ...choice }, stamp: stamps.next().stamp };
+  if (classOf(placement) !== classOf(bucket)) await placeBucket(kv, bucket.name, change, options);
+  else if (request.copies !== undefined && bucket.hasChosenCopies !== true)
+    await changeBucket(kv, bucket.name, (now) => ({ ...now, ...choice }), options);
+  return usableBytes;
+};
+
+const placeCold: Place = async (deps, bucket, request, options) => {
+  const { kv, stamps } = deps.storage.context;
+  if (request.placement === 'none') return removeCold(deps, bucket, request, options);
+  if ((bucket.cold ?? request.placement ?? request.erasure ?? request.copies) === undefined)
+    throw new CopysetError(
+      'request.invalid',
+      `Bucket ${bucket.name} has no cold placement yet. Say where cold objects go, as in ` +
+        cmd`copyset bucket placement ${bucket.name} hdd --erasure 4+2 --cold`,
+    );
+  await requireEnabledLevel(kv, coldPlacementLevel, 'A cold placement', options);
+  const prepared = await prepareClass(deps, { bucket, isCold: true }, request, options);
+  const cold = { classId: classOf(prepared), copies: prepared.copies };
+  if (cold.classId !== bucket.cold?.classId)
+    await placeBucket(kv, bucket.name, { placement: { cold }, stamp: stamps.next().stamp }, options);
+  return prepared.usableBytes;
+};
+
+/** The cold objects return to the ordinary placement. */
+const removeCold: Place = async ({ storage }, bucket, { copies, erasure, force }, options) => {
+  const { context, layouts } = storage;
+  if ((copies ?? erasure) !== undefined)
+    throw new CopysetError(
+      'request.invalid',
+      'The rule none removes the cold placement; leave out --copies and --erasure',
+    );
+  if (bucket.cold === undefined) return undefined;
+  if (force !== true) {
+    const volumes = (await readPlacement(context.kv, options)).volumes.map(({ record }) => record);
+    const [cold, ordinary] = [
+      await layouts.refresh(bucket.cold.classId, options),
+      await layouts.refresh(classOf(bucket), options),
+    ];
+    const loss = weakening({ volumes, layouts: [cold] }, { volumes, layouts: [ordinary] });
+    const hasRules = bucket.lifecycle?.rules.some(hasTransitions) || bucket.checkpointRules?.some((rule) => rule.cold);
+    const risks = [
+      loss && `The cold data of bucket ${bucket.name} ${loss}.`,
+      hasRules ? `The rules of bucket ${bucket.name} would no longer move objects in this site.` : undefined,
+      await whyOverfilled(storage, { bucket, isCold: true }, ordinary, options),
+    ].filter((risk) => risk !== undefined);
+    if (risks.length > 0) throw needsForce(risks);
+  }
+  const change = { placement: { cold: undefined }, stamp: context.stamps.next().stamp };
+  await placeBucket(context.kv, bucket.name, change, options);
+  return undefined;
+};
+
+/** One of the two placements of a bucket. The first cold placement begins with the settings of the ordinary one. */
+type Changed = { readonly bucket: BucketRecord; readonly isCold: boolean };
+
+async function prepareClass(
+  deps: PlacementDependencies,
+  changed: Changed,
+  request: NewPlacement,
+  options: CallOptions,
 ): Promise<BucketPlacement & UsableSpace> {
   const { storage } = deps;
-  const code = requestedCode(request) ?? (request.copies === undefined ? codeOfClass(classOf(bucket)) : undefined);
-  const placement = request.placement ?? printPlacement(await storage.layouts.current(classOf(bucket), options));
+  const before = placingFor(changed.bucket, changed);
+  const current = await storage.layouts.current(classOf(before), options);
+  const code = requestedCode(request) ?? (request.copies === undefined ? codeOfClass(current.classId) : undefined);
+  const placement = request.placement ?? printPlacement(current);
   if (code !== undefined) {
-    const kind = parseKind(placement);
-    const { classId: current, coded } = await storage.layouts.current(classOf(bucket), options);
+    const kind = parseKind(placement, code);
     // A repeated command only watches the conversion, which must also work after the loss of a disk.
-    const { data, parity } = codeOfClass(current) ?? {};
-    if (data === code.data && parity === code.parity && coded?.kind === kind) return codedPlacement(current);
+    const { data, parity } = codeOfClass(current.classId) ?? {};
+    if (data === code.data && parity === code.parity && current.coded?.kind === kind)
+      return codedPlacement(current.classId);
     const wanted = { classId: codedClassId(code), copies: fragmentCount(code), coded: { kind } };
-    if (request.force !== true) await refuseRisks(storage, bucket, wanted, options);
+    if (request.force !== true) await refuseRisks(storage, changed, wanted, options);
     const { classId, usableBytes } = await deps.prepareCode({ code, kind }, options);
     return { ...codedPlacement(classId), usableBytes };
   }
-  const { copies = bucket.copies } = request;
-  const wasCoded = isCodedClass(classOf(bucket));
-  const keepsKind = wasCoded && request.placement === undefined && placement !== 'any';
-  const rule = keepsKind ? [{ kind: placement, copies }] : parseRule(placement);
+  const { copies = before.copies } = request;
+  const isOneKind = placement !== 'any' && storageKind.read(placement) !== undefined;
+  const rule = isOneKind ? [{ kind: placement, copies }] : parseRule(placement);
   checkPlacement(storage, { copies, rule });
   const wanted = { classId: copies, copies, ...(rule.length > 0 && { rule }) };
-  if (request.force !== true) await refuseRisks(storage, bucket, wanted, options);
+  if (request.force !== true) await refuseRisks(storage, changed, wanted, options);
   const classId = await classWithRule(storage.context.kv, { copies, rule }, options);
-  return { classId, copies, writeQuorum: quorumFor(bucket, copies) };
-}
-
-/** A quorum that the operator has raised stays, as far as the new number of copies allows. */
-export function quorumFor(bucket: BucketRecord, copies: number): number {
-  if (copies === bucket.copies) return bucket.writeQuorum;
-  return Math.max(defaultQuorum(copies), hasRaisedQuorum(bucket) ? Math.min(bucket.writeQuorum, copies) : 0);
-}
-
-function hasRaisedQuorum({ copies, writeQuorum }: BucketRecord): boolean {
-  return writeQuorum > defaultQuorum(copies);
+  await storage.layouts.refresh(classId, options);
+  return { classId, copies, writeQuorum: quorumFor(changed.bucket, copies) };
 }
 
 export function describeLostQuorum({ name, writeQuorum }: BucketRecord): string {
   return `Writes to bucket ${name} would no longer wait until ${writeQuorum} copies are durable.`;
 }
 
-function parseKind(placement: string): string | undefined {
+/** All fragments are on one kind of volume. For 4+2, the rule is therefore `hdd`, or `hdd=6`. */
+function parseKind(placement: string, code: ErasureCode): string | undefined {
   if (placement === 'any') return undefined;
-  if (storageKind.read(placement) !== undefined) return placement;
+  const kind = placement.endsWith(`=${fragmentCount(code)}`)
+    ? placement.slice(0, placement.lastIndexOf('='))
+    : placement;
+  if (storageKind.read(kind) !== undefined) return kind;
   throw new CopysetError(
     'request.invalid',
     `An erasure code cannot follow the rule ${placement}. As the rule, give one kind of disk, such as nvme, or any.`,
@@ -147,24 +211,31 @@ function parseKind(placement: string): string | undefined {
 /** Judges a preview of the class, because a store has room for only a few classes and never removes one. */
 async function refuseRisks(
   storage: Storage,
-  bucket: BucketRecord,
+  changed: Changed,
   wanted: PlacementClass,
   options: CallOptions,
 ): Promise<void> {
   const { context, layouts } = storage;
+  const { bucket, isCold } = changed;
+  const before = placingFor(bucket, changed);
   const placement = await readPlacement(context.kv, options);
   const volumes = placement.volumes.map(({ record }) => record);
   const code = codeOfClass(wanted.classId);
   if (code !== undefined) requireFit(volumes, { code, kind: wanted.coded?.kind });
-  const current = await layouts.refresh(classOf(bucket), options);
+  const current = await layouts.refresh(classOf(before), options);
   const after = await previewClass(placement, wanted, options);
   if (after.layouts.every((layout) => printClass(layout) === printClass(current))) return;
   const loss = weakening({ volumes, layouts: [current] }, after);
-  const overfilled = await whyOverfilled(storage, bucket, after.layouts[0] as ClassLayout, options);
+  const overfilled = await whyOverfilled(storage, changed, after.layouts[0] as ClassLayout, options);
   const lowersQuorum =
-    code === undefined ? quorumFor(bucket, wanted.copies) < bucket.writeQuorum : hasRaisedQuorum(bucket);
-  const lostQuorum = lowersQuorum && !isCodedClass(classOf(bucket)) ? describeLostQuorum(bucket) : undefined;
-  const risks = [loss && `Bucket ${bucket.name} ${loss}.`, lostQuorum, overfilled].filter((risk) => risk !== undefined);
+    code === undefined ? quorumFor(bucket, wanted.copies) < before.writeQuorum : hasRaisedQuorum(before);
+  const lostQuorum =
+    lowersQuorum && !isCodedClass(classOf(before)) ? describeLostQuorum({ ...bucket, ...before }) : undefined;
+  const risks = [
+    loss && `${isCold ? 'The cold data of bucket' : 'Bucket'} ${bucket.name} ${loss}.`,
+    lostQuorum,
+    overfilled,
+  ].filter((risk) => risk !== undefined);
   if (risks.length > 0) throw needsForce(risks);
 }
 

@@ -39,17 +39,22 @@ export function bucketService(
   const { storage, store, mirroredBucket } = deps;
   const { kv } = storage.context;
   const sizes = new BucketSizes(storage);
+  const describePlacement = async (placing: Pick<BucketRecord, 'classId' | 'copies'>, options?: CallOptions) => {
+    const code = codeOfClass(classOf(placing));
+    const placement = printPlacement(await storage.layouts.current(classOf(placing), options));
+    return { erasure: code && printCode(code), copies: placing.copies, placement };
+  };
   const statusOf = async (
     bucket: BucketRecord,
     maxCounted: number | undefined,
     options?: CallOptions,
   ): Promise<BucketStatus> => {
-    const { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, quotaBytes, pendingQuotaBytes } = bucket;
-    const size = { ...(await sizes.of(bucket, maxCounted, options)), quotaBytes, pendingQuotaBytes };
-    const placement = printPlacement(await storage.layouts.current(classOf(bucket), options));
-    const code = codeOfClass(classOf(bucket));
+    const { name, createdAtMs, writeQuorum, blockBytes, md5Etags, quotaBytes, pendingQuotaBytes } = bucket;
+    const { cold: coldSize, ...counted } = await sizes.of(bucket, maxCounted, options);
+    const size = { ...counted, quotaBytes, pendingQuotaBytes };
+    const cold = bucket.cold && { ...(await describePlacement(bucket.cold, options)), ...coldSize };
     const sites = isReplicated(bucket) ? sitesOf(bucket.sites) : undefined;
-    const settings = { erasure: code && printCode(code), copies, writeQuorum, blockBytes, md5Etags, placement };
+    const settings = { ...(await describePlacement(bucket, options)), writeQuorum, blockBytes, md5Etags, cold };
     const protection = { objectLock: bucket.objectLock, encryption: bucket.encryption?.kind };
     return { name, createdAtMs, ...settings, ...size, sites, ...protection, fork: forkStatusOf(bucket) };
   };

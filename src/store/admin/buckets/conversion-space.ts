@@ -3,12 +3,13 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { MiB } from '../../../base/units.ts';
 import { diskOf } from '../../../contracts/admin/shared-disks.ts';
 import { partitionCount } from '../../../contracts/storage/block-name.ts';
-import type { BucketId, VolumeId } from '../../../contracts/storage/ids.ts';
+import type { VolumeId } from '../../../contracts/storage/ids.ts';
+import { classFor } from '../../catalog/bucket-classes.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
-import { type BucketRecord, classOf } from '../../catalog/records/bucket.ts';
-import { allMoves, moveCodec } from '../../catalog/records/move.ts';
+import type { BucketRecord } from '../../catalog/records/bucket.ts';
+import { readFirstMoves } from '../../catalog/records/move.ts';
 import { versionCodec, versionsIn } from '../../catalog/records/version.ts';
-import { collectRecords, scanRecords } from '../../catalog/stored.ts';
+import { scanRecords } from '../../catalog/stored.ts';
 import { withRetriedReads } from '../../kv/retried-reads.ts';
 import { type ClassLayout, printClass } from '../../layout/layout.ts';
 import { slotsNeeded } from '../../replica/core/spare.ts';
@@ -17,7 +18,8 @@ import { tryVolume } from '../../replica/volume-registry.ts';
 import type { Storage } from '../../startup/storage.ts';
 import { slotsByVolume } from '../status/class-space.ts';
 
-type Conversion = { readonly id: BucketId; readonly classId: number };
+/** The versions that belong in the bucket's cold placement, or those that do not, go to the class. */
+type Conversion = { readonly bucket: BucketRecord; readonly isCold: boolean; readonly classId: number };
 
 /** The remaining work of a conversion: the bytes in each of the old classes, and the largest object. */
 type Backlog = Conversion & { readonly bytesByClass: ReadonlyMap<number, number>; readonly largestBytes: number };
@@ -38,13 +40,13 @@ const newClassId = -1;
 /** Says why the bucket would not fit into the class of `preview`, if it would not. */
 export async function whyOverfilled(
   storage: Storage,
-  bucket: BucketRecord,
+  { bucket, isCold }: Omit<Conversion, 'classId'>,
   preview: ClassLayout,
   call: CallOptions,
 ): Promise<string | undefined> {
   const lack = await findLack(
     storage,
-    { id: bucket.id, preview, availableBytesOf: ({ spareBytes }) => spareBytes },
+    { bucket, isCold, preview, availableBytesOf: ({ spareBytes }) => spareBytes },
     call,
   );
   if (lack === undefined) return undefined;
@@ -60,28 +62,30 @@ export async function whyOverfilled(
 /** Whether every disk that gets more data by the conversion would still have more free space than blocks. */
 export async function staysHalfEmpty(
   storage: Storage,
-  { id }: BucketRecord,
+  bucket: BucketRecord,
   preview: ClassLayout,
   call: CallOptions,
 ): Promise<boolean> {
   const availableBytesOf = ({ spareBytes, freeBytes, liveBytes }: FileSystem) =>
     Math.min(spareBytes, (freeBytes - liveBytes) / 2);
-  return (await findLack(storage, { id, preview, availableBytesOf }, call)) === undefined;
+  return (await findLack(storage, { bucket, isCold: false, preview, availableBytesOf }, call)) === undefined;
 }
 
-type SpaceQuestion = {
-  readonly id: BucketId;
+type SpaceQuestion = Omit<Conversion, 'classId'> & {
   readonly preview: ClassLayout;
   /** The bytes that conversions may add to a file system. */
   readonly availableBytesOf: (fileSystem: FileSystem) => number;
 };
 
 /** The conversions that are running count too. The result is an estimate, because equal blocks are stored only once. */
-async function findLack(storage: Storage, { id, preview, availableBytesOf }: SpaceQuestion, call: CallOptions) {
+async function findLack(storage: Storage, question: SpaceQuestion, call: CallOptions) {
+  const { bucket, isCold, preview, availableBytesOf } = question;
   const known = await storage.layouts.refreshAll(call);
   const classId = known.find((layout) => printClass(layout) === printClass(preview))?.classId ?? newClassId;
   const layouts = new Map(known.map((layout) => [layout.classId, layout])).set(newClassId, preview);
-  const others = (await runningConversions(storage, call)).filter((other) => other.id !== id);
+  const others = (await runningConversions(storage, call)).filter(
+    (other) => other.bucket.id !== bucket.id || other.isCold !== isCold,
+  );
   const fileSystems = await measureFileSystems(storage, layouts, call);
   const liveBytes = fileSystems.reduce((sum, each) => sum + each.liveBytes, 0);
   const fitsAnything = (each: FileSystem) =>
@@ -89,7 +93,7 @@ async function findLack(storage: Storage, { id, preview, availableBytesOf }: Spa
     availableBytesOf(each);
   const doubtful = fileSystems.filter((each) => !fitsAnything(each));
   if (doubtful.length === 0) return undefined;
-  const own = await countBacklog(storage, { id, classId }, call);
+  const own = await countBacklog(storage, { bucket, isCold, classId }, call);
   const backlogs = await Array.fromAsync(others, (other) => countBacklog(storage, other, call));
   for (const fileSystem of doubtful) {
     const ownBytes = peakBytes(own, fileSystem);
@@ -111,18 +115,29 @@ function peakBytes({ classId, bytesByClass, largestBytes }: Backlog, { shareOf }
 }
 
 async function runningConversions({ context: { kv } }: Storage, call: CallOptions): Promise<Conversion[]> {
-  const moving = new Set((await collectRecords(kv, moveCodec, allMoves, call)).map(({ bucketId }) => bucketId));
+  const moving = new Set((await readFirstMoves(kv, call)).map(({ record }) => record.bucketId));
   const buckets = moving.size === 0 ? [] : await listBuckets(kv, call);
-  return buckets.filter(({ id }) => moving.has(id)).map((bucket) => ({ id: bucket.id, classId: classOf(bucket) }));
+  return buckets
+    .filter(({ id }) => moving.has(id))
+    .flatMap((bucket) =>
+      (bucket.cold === undefined ? [false] : [false, true]).map((isCold) => ({
+        bucket,
+        isCold,
+        classId: classFor(bucket, { isCold }),
+      })),
+    );
 }
 
 async function countBacklog({ context }: Storage, conversion: Conversion, call: CallOptions): Promise<Backlog> {
   const bytesByClass = new Map<number, number>();
   let largestBytes = 0;
   const kv = withRetriedReads(context.kv, context.clock);
-  const decoder = versionCodec.only('isDeleteMarker', 'classId', 'bytes');
-  for await (const { record } of scanRecords(kv, decoder, versionsIn(conversion.id), call)) {
+  const decoder = versionCodec.only('isDeleteMarker', 'classId', 'isCold', 'bytes');
+  const { bucket, isCold } = conversion;
+  const takesAll = !isCold && bucket.cold === undefined;
+  for await (const { record } of scanRecords(kv, decoder, versionsIn(bucket.id), call)) {
     if (record.isDeleteMarker || record.classId === conversion.classId) continue;
+    if (!takesAll && (record.isCold === true) !== isCold) continue;
     bytesByClass.set(record.classId, (bytesByClass.get(record.classId) ?? 0) + record.bytes);
     largestBytes = Math.max(largestBytes, record.bytes);
   }

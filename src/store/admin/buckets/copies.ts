@@ -9,7 +9,8 @@ import type { BlockAddress } from '../../../contracts/storage/block-address.ts';
 import { digestOf, partitionOf } from '../../../contracts/storage/block-name.ts';
 import { codeOfClass, printCode } from '../../../contracts/storage/erasure-code.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
-import { type BucketRecord, classOf } from '../../catalog/records/bucket.ts';
+import { classFor } from '../../catalog/bucket-classes.ts';
+import type { BucketRecord } from '../../catalog/records/bucket.ts';
 import type { VersionRecord } from '../../catalog/records/version.ts';
 import { kindOf } from '../../catalog/records/volume-entry.ts';
 import { enqueueRepairs, findRepair } from '../../catalog/repair-queue.ts';
@@ -75,15 +76,16 @@ async function* blocksOf(
     yield { name: ref.name, holds: 'data', fromByte: at, bytes: ref.bytes };
 }
 
-/** Returns the bucket's placement rule if the object has yet to be moved to the bucket's placement class. */
+/** Describes the placement to which the object has yet to be moved, if there is one. */
 async function nextRule(
   { layouts }: Storage,
   bucket: BucketRecord,
-  { classId }: VersionRecord,
+  version: VersionRecord,
   options: CallOptions,
 ): Promise<string | undefined> {
-  if (classId === classOf(bucket)) return undefined;
-  const layout = await layouts.current(classOf(bucket), options);
+  const classId = classFor(bucket, version);
+  if (classId === version.classId) return undefined;
+  const layout = await layouts.current(classId, options);
   const code = codeOfClass(layout.classId);
   return `${printPlacement(layout)}, ${code === undefined ? `${layout.copies} copies` : `code ${printCode(code)}`}`;
 }

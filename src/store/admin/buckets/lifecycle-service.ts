@@ -15,7 +15,9 @@ import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { findBucket } from '../../catalog/buckets.ts';
 import { keepsVersions } from '../../catalog/find-version.ts';
 import { isPermanent } from '../../catalog/lifecycle/expire.ts';
-import { type DueVersion, findDueUploads, scanVersions } from '../../catalog/lifecycle/find-due.ts';
+import { type DueTransition, type DueVersion, findDueUploads, scanVersions } from '../../catalog/lifecycle/find-due.ts';
+import { hasTransitions } from '../../catalog/lifecycle/rules.ts';
+import { appliesTransitions, requireColdPlacement } from '../../catalog/lifecycle/transition.ts';
 import type { BucketRecord } from '../../catalog/records/bucket.ts';
 import {
   allLifecyclePasses,
@@ -23,6 +25,7 @@ import {
   type LifecyclePass,
   lifecyclePassCodec,
 } from '../../catalog/records/lifecycle.ts';
+import { isReplica } from '../../catalog/replicated.ts';
 import { versionIdOf } from '../../catalog/stamps.ts';
 import { uploadedBytes } from '../../catalog/uploads.ts';
 import { hasActiveRules } from '../../maintenance/lifecycle.ts';
@@ -44,9 +47,13 @@ export function lifecycleService({ kv, clock, stamps }: ObjectContext, parseRule
         clock,
         signal,
       };
+      // Only the home decides whether it takes the rules.
+      if (configuration !== undefined && query.lifecycle.rules.some(hasTransitions) && !isReplica(bucket))
+        requireColdPlacement(bucket);
       let scannedVersions = 0;
-      for await (const { due } of scanVersions(kv, bucket, query)) {
+      for await (const { due, transition } of scanVersions(kv, bucket, query)) {
         if (due !== undefined) yield effectOf(bucket, due);
+        if (transition !== undefined && appliesTransitions(bucket)) yield moveOf(bucket, transition);
         if (++scannedVersions % versionsPerProgress === 0) yield { kind: 'progress', scannedVersions };
       }
       for await (const { upload, ruleId, atMs } of findDueUploads(kv, bucket, query)) {
@@ -83,6 +90,11 @@ function effectOf(bucket: BucketRecord, due: DueVersion): LifecycleEffect {
   const removal = isPermanent(bucket, due) ? 'delete' : 'hide';
   const action = due.isProtected ? 'keep' : removal;
   return { kind, action, key: version.key, versionId, bytes: version.bytes, ruleId, dueAtMs };
+}
+
+function moveOf(bucket: BucketRecord, { kind, version: { record }, ruleId, atMs }: DueTransition): LifecycleEffect {
+  const versionId = keepsVersions(bucket) ? versionIdOf(record) : undefined;
+  return { kind, action: 'move', key: record.key, versionId, bytes: record.bytes, ruleId, dueAtMs: atMs };
 }
 
 /** A pass begins after every midnight, so at least one has been missed after this time. */
@@ -124,7 +136,8 @@ export async function lifecycleHealth({ buckets, clock }: ObjectContext, summary
   const statuses = ruled.map(({ id, name: bucket }): LifecycleStatus => {
     const pass = passes.get(id);
     const { scannedVersions = 0, expiredVersions = 0, deletedBytes = 0, abortedUploads = 0 } = pass ?? {};
-    const counts = { scannedVersions, expiredVersions, deletedBytes, abortedUploads };
+    const { coldVersions = 0, coldBytes = 0 } = pass ?? {};
+    const counts = { scannedVersions, expiredVersions, deletedBytes, abortedUploads, coldVersions, coldBytes };
     if (pass === undefined) return { bucket, state: isAll ? 'waiting' : 'unknown', ...counts, protectedVersions: 0 };
     const { upToDateAtMs, endedAtMs, protectedVersions } = pass;
     const state = endedAtMs === undefined ? 'running' : 'done';

@@ -9,13 +9,13 @@ import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import { isCodedClass } from '../../../contracts/storage/erasure-code.ts';
 import type { BucketId } from '../../../contracts/storage/ids.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
+import { quorumFor } from '../../catalog/bucket-classes.ts';
 import { placeBucket } from '../../catalog/buckets.ts';
 import { type BucketRecord, classOf, isPartialFork } from '../../catalog/records/bucket.ts';
-import { allMoves } from '../../catalog/records/move.ts';
+import { readConversions } from '../../catalog/records/move.ts';
 import type { VolumeEntry } from '../../catalog/records/volume-entry.ts';
 import { copiesFor, usualCopies } from '../../replica/core/default-copies.ts';
 import type { Feature, Host } from '../feature.ts';
-import { quorumFor } from './bucket-placement.ts';
 import { staysHalfEmpty } from './conversion-space.ts';
 
 type Dependencies = Pick<Host, 'storage' | 'store' | 'runner' | 'log'>;
@@ -92,7 +92,7 @@ class CopyRaiser {
     if ((await storage.layouts.refreshAll(call)).some(({ moving }) => moving.size > 0)) return;
     const layout = await storage.layouts.current(copies, call);
     const tooLarge = this.#knownAsTooLarge(layout.epoch);
-    let conversions = (await kv.range({ ...allMoves, limit: maxConversions }, call)).entries.length;
+    let conversions = (await readConversions(kv, call)).size;
     for (const bucket of buckets) {
       if (conversions >= maxConversions) return;
       if (hasRule(bucket) || bucket.restore !== undefined || isPartialFork(bucket) || tooLarge.has(bucket.id)) continue;

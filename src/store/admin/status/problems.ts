@@ -77,9 +77,9 @@ export function storeProblems({
     ...(topology === undefined ? [] : [issue('node.labels', {}, topology)]),
     ...shortClasses(storage, buckets),
     ...codeProblems(storage, classes, catalog),
-    ...[...byOwnClass(buckets).values()]
-      .flatMap((ofClass) => ofClass.slice(0, maxIssuesPerRule))
-      .flatMap((bucket) => unmetRule(storage, bucket)),
+    ...[...byOwnClass(buckets)].flatMap(([classId, ofClass]) =>
+      ofClass.slice(0, maxIssuesPerRule).flatMap((bucket) => unmetRule(storage, bucket, classId)),
+    ),
     ...volumes
       .filter((volume) => !explained.includes(volume))
       .filter(({ state }) => state !== 'active' && state !== 'draining' && state !== 'drained' && state !== 'retired')
@@ -257,8 +257,8 @@ const maxIssuesPerRule = 10;
 /**
  * Warns if there are too few volumes for a bucket's placement rule. Other volumes store those copies in the meantime.
  */
-function unmetRule({ layouts, registry }: Storage, bucket: BucketRecord): Issue[] {
-  const { rule = [] } = layouts.known(classOf(bucket)) ?? {};
+function unmetRule({ layouts, registry }: Storage, bucket: BucketRecord, classId: number): Issue[] {
+  const { rule = [] } = layouts.known(classId) ?? {};
   const kinds = registry.all().flatMap(({ entry }) => (entry.state === 'active' ? kindOf(entry) : []));
   const unmet = rule.find(({ kind, copies }) => kinds.filter((each) => each === kind).length < copies);
   if (unmet === undefined) return [];
@@ -269,7 +269,7 @@ function unmetRule({ layouts, registry }: Storage, bucket: BucketRecord): Issue[
       (offer) =>
         `Bucket ${bucket.name} wants ${printRule([unmet])}, but there are too few such volumes. Other volumes store ` +
         `these copies until you add one with ${offer(sh`copyset volume add PATH --kind ${unmet.kind}`)}, or change ` +
-        '`copyset bucket placement`.',
+        `\`copyset bucket placement${classId === classOf(bucket) ? '' : ' --cold'}\`.`,
     ),
   ];
 }

@@ -4,6 +4,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { needsForce } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
 import type { NodeStatus, Survival } from '../../../contracts/admin/site-status.ts';
+import { placingsOf } from '../../catalog/bucket-classes.ts';
 import { classOf } from '../../catalog/records/bucket.ts';
 import { bucketsByClass } from '../../catalog/used-classes.ts';
 import { disksByNode } from '../../cluster/lost-nodes.ts';
@@ -62,7 +63,8 @@ export async function usedClasses({ context }: Storage, call: CallOptions): Prom
   const { copies, writeQuorum } = context.bucketDefaults;
   if (buckets.length === 0) return [{ classId: copies, writeQuorum }];
   return [...(await bucketsByClass(context.kv, buckets, call))].flatMap(([classId, users]): UsedClass[] => {
-    const quorums = new Set(users.filter((each) => classOf(each) === classId).map((each) => each.writeQuorum));
+    const placings = users.flatMap(placingsOf).filter((each) => classOf(each) === classId);
+    const quorums = new Set(placings.map((each) => each.writeQuorum));
     return quorums.size === 0 ? [{ classId }] : [...quorums].map((quorum) => ({ classId, writeQuorum: quorum }));
   });
 }

@@ -20,6 +20,7 @@ import type {
 import { isCodedClass } from '../../../contracts/storage/erasure-code.ts';
 import { parseId, type VolumeId } from '../../../contracts/storage/ids.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
+import { placingsOf } from '../../catalog/bucket-classes.ts';
 import { readPlacement } from '../../catalog/placement.ts';
 import { classOf } from '../../catalog/records/bucket.ts';
 import type { VolumeEntry, VolumeState } from '../../catalog/records/volume-entry.ts';
@@ -266,16 +267,17 @@ async function refuseIfTooFew(
       : 'Replace the other lost volumes, or add one. Then run this command again.';
   if (domains < copies)
     throw new CopysetError('precondition_failed', `${without} for ${counted(copies, 'copy', 'copies')}. ${next}`);
-  const wide = (await storage.context.buckets.all(options)).find(
-    (bucket) => !isCodedClass(classOf(bucket)) && bucket.copies > domains,
-  );
-  if (wide === undefined) return;
-  throw new CopysetError(
-    'precondition_failed',
-    `${without} for the ${wide.copies} copies of bucket ${wide.name}. ${next} ` +
-      'To keep fewer copies instead, run ' +
-      `${cmd`copyset bucket placement ${wide.name} any --copies ${domains} --force`}.`,
-  );
+  for (const bucket of await storage.context.buckets.all(options)) {
+    const wide = placingsOf(bucket).find((each) => !isCodedClass(classOf(each)) && each.copies > domains);
+    if (wide === undefined) continue;
+    const flags = wide === bucket ? ['--force'] : ['--cold', '--force'];
+    throw new CopysetError(
+      'precondition_failed',
+      `${without} for the ${wide.copies} copies of bucket ${bucket.name}. ${next} ` +
+        'To keep fewer copies instead, run ' +
+        `${cmd`copyset bucket placement ${bucket.name} any --copies ${domains} ${flags}`}.`,
+    );
+  }
 }
 
 function activeEntries({ registry }: Storage): VolumeEntry[] {

@@ -1,6 +1,7 @@
 /**
- * Finds the versions and uploads that lifecycle rules remove. It changes nothing, and its memory use does not depend on
- * the number of keys or versions. Each result has a *basis*: the expectations under which the decision stays true.
+ * Finds the versions and uploads that lifecycle rules remove or make cold. It changes nothing, and its memory use does
+ * not depend on the number of keys or versions. Each removal has a *basis*: the expectations under which the decision
+ * stays true.
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
@@ -18,10 +19,13 @@ import { type UploadRecord, uploadCodec, uploadsIn } from '../uploads.ts';
 import { CommittedObjects } from './committed.ts';
 import {
   type Expiration,
+  hasTransitions,
   isActive,
   markerExpiration,
   noncurrentExpiration,
+  noncurrentTransition,
   objectExpiration,
+  objectTransition,
   uploadExpiration,
 } from './rules.ts';
 
@@ -38,6 +42,9 @@ export type DueVersion = Expiration & {
   readonly basis: readonly Expectation[];
 };
 
+/** A transition loses nothing, so it needs no basis but the version itself. */
+export type DueTransition = Expiration & { readonly kind: 'current' | 'noncurrent'; readonly version: Version };
+
 export type DueUpload = Expiration & { readonly upload: Scanned<UploadRecord> };
 
 export type DueQuery = CallOptions & {
@@ -48,8 +55,12 @@ export type DueQuery = CallOptions & {
   readonly after?: string | undefined;
 };
 
-/** One version that the scan has read. */
-export type ScanStep = { readonly key: string; readonly due: DueVersion | undefined };
+/** One version that the scan has read. It has a `transition` only if it is not removed. */
+export type ScanStep = {
+  readonly key: string;
+  readonly due: DueVersion | undefined;
+  readonly transition?: DueTransition | undefined;
+};
 
 /** A commit can hold this many expectations about newer versions. */
 const maxWitnesses = 32;
@@ -62,8 +73,10 @@ export async function* scanVersions(kv: Kv, bucket: BucketRecord, query: DueQuer
   const sparing = async (step: ScanStep): Promise<ScanStep> =>
     step.due?.kind === 'current' && (await committed.has(step.due.version, query))
       ? { ...step, due: { ...step.due, isProtected: true } }
-      : step;
-  for (const prefix of prefixesOf(query.lifecycle.rules.filter(expiresVersions))) {
+      : removalFirst(step);
+  for (const prefix of prefixesOf(
+    query.lifecycle.rules.filter((rule) => expiresVersions(rule) || hasTransitions(rule)),
+  )) {
     if (steps.isPauseDue()) await steps.pause(query);
     const { from, to } = versionsIn(bucket.id, prefix);
     if (compareBytes(start, to) >= 0) continue;
@@ -71,7 +84,7 @@ export async function* scanVersions(kv: Kv, bucket: BucketRecord, query: DueQuer
     let history: KeyHistory | undefined;
     for await (const version of scanRecords(kv, versionCodec, range, { signal: query.signal })) {
       if (steps.isPauseDue()) await steps.pause(query);
-      if (history?.key === version.record.key) yield* history.add(version);
+      if (history?.key === version.record.key) yield removalFirst(history.add(version));
       else {
         if (history !== undefined) yield await sparing(history.end());
         history = new KeyHistory(bucket, query, version);
@@ -92,6 +105,10 @@ export async function* findDueUploads(kv: Kv, bucket: BucketRecord, query: DueQu
       if (expiration !== undefined && expiration.atMs <= nowMs) yield { ...expiration, upload };
     }
   }
+}
+
+function removalFirst(step: ScanStep): ScanStep {
+  return step.transition !== undefined && step.due?.isProtected === false ? { ...step, transition: undefined } : step;
 }
 
 function expiresVersions(rule: LifecycleRule): boolean {
@@ -135,18 +152,19 @@ class KeyHistory {
     this.#witnesses = [unchanged(current)];
   }
 
-  add(version: Version): ScanStep[] {
+  add(version: Version): ScanStep {
     const { record } = version;
     // The clocks of two nodes or sites may differ, so the successor can have the earlier time.
     const sinceMs = Math.max(this.#successor.record.modifiedAtMs, record.modifiedAtMs);
     this.#successor = version;
     // Without versioning, an older version is the loser of a conflict between sites, which a person must resolve.
-    const expiration = keepsVersions(this.#bucket)
-      ? noncurrentExpiration(this.#query.lifecycle, record, { sinceMs, newer: this.#kept })
-      : undefined;
+    if (!keepsVersions(this.#bucket)) return { key: this.key, due: undefined };
+    const { lifecycle } = this.#query;
+    const age = { sinceMs, newer: this.#kept };
+    const expiration = noncurrentExpiration(lifecycle, record, age);
     const step = this.#step('noncurrent', version, expiration, () => [unchanged(version), ...this.#witnesses]);
     if (step.due === undefined && ++this.#kept < maxWitnesses) this.#witnesses.push(unchanged(version));
-    return [step];
+    return this.#withTransition(step, 'noncurrent', version, () => noncurrentTransition(lifecycle, record, age));
   }
 
   end(): ScanStep {
@@ -154,11 +172,21 @@ class KeyHistory {
     const { lifecycle } = this.#query;
     const versions = () => versionsOf(this.#bucket.id, this.key);
     const isCurrent = () => stillCurrent(this.#bucket, { versions: versions(), current });
-    if (!current.record.isDeleteMarker)
-      return this.#step('current', current, objectExpiration(lifecycle, current.record), isCurrent);
+    if (!current.record.isDeleteMarker) {
+      const step = this.#step('current', current, objectExpiration(lifecycle, current.record), isCurrent);
+      return this.#withTransition(step, 'current', current, () => objectTransition(lifecycle, current.record));
+    }
     const expiration = this.#successor === current ? markerExpiration(lifecycle, current.record) : undefined;
     const isAlone = () => [...isCurrent(), emptyRange({ from: successor(current.key), to: versions().to })];
     return this.#step('marker', current, expiration, isAlone);
+  }
+
+  #withTransition(step: ScanStep, kind: DueTransition['kind'], version: Version, find: () => Expiration | undefined) {
+    const { isCold, isDeleteMarker } = version.record;
+    const found = isCold === true || isDeleteMarker ? undefined : find();
+    return found === undefined || found.atMs > this.#query.nowMs
+      ? step
+      : { ...step, transition: { ...found, kind, version } };
   }
 
   #step(

@@ -1,13 +1,16 @@
 /**
- * Computes when lifecycle rules make something expire. If several rules apply, the earliest time wins. Source:
+ * Computes when lifecycle rules make something expire or cold. If several rules apply, the earliest time wins. Source:
  * "Lifecycle configuration elements" and "Expiring objects" in the Amazon S3 User Guide.
  */
 
 import { memoize } from '../../../base/collections/memoize.ts';
-import { dayMs } from '../../../base/units.ts';
+import { dayMs, KiB } from '../../../base/units.ts';
 import type { Lifecycle, LifecycleRule } from '../records/lifecycle.ts';
 import type { VersionRecord } from '../records/version.ts';
 import type { UploadRecord } from '../uploads.ts';
+
+/** As in Amazon S3, rules leave smaller objects where they are, because moving them saves almost nothing. */
+export const minColdBytes = 128 * KiB;
 
 export type Expiration = { readonly atMs: number; readonly ruleId: string };
 
@@ -42,6 +45,35 @@ export function noncurrentExpiration({ rules }: Lifecycle, version: Aged, { sinc
     if (kept === undefined ? noncurrentDays === undefined : newer < kept) return undefined;
     return afterDays(sinceMs, noncurrentDays ?? 0);
   });
+}
+
+/** Returns when the current version of an object becomes cold. */
+export function objectTransition({ rules }: Lifecycle, version: Aged): Expiration | undefined {
+  return earliest(rules, version, (rule) => {
+    if (isTooSmallToMove(rule, version)) return undefined;
+    return rule.coldAfterDays === undefined ? rule.coldAtMs : coldAfter(version.modifiedAtMs, rule.coldAfterDays);
+  });
+}
+
+export function noncurrentTransition({ rules }: Lifecycle, version: Aged, { sinceMs, newer }: Noncurrent) {
+  return earliest(rules, version, (rule) => {
+    const { noncurrentColdDays: days, hotNoncurrentVersions: hot = 0 } = rule;
+    return days === undefined || newer < hot || isTooSmallToMove(rule, version) ? undefined : coldAfter(sinceMs, days);
+  });
+}
+
+/** A rule with 0 days does not wait for midnight. */
+function coldAfter(sinceMs: number, days: number): number {
+  return days === 0 ? sinceMs : afterDays(sinceMs, days);
+}
+
+/** A rule that filters by size has its own minimum. */
+function isTooSmallToMove({ largerThanBytes, smallerThanBytes }: LifecycleRule, { bytes }: Aged): boolean {
+  return bytes < minColdBytes && (largerThanBytes ?? smallerThanBytes) === undefined;
+}
+
+export function hasTransitions({ coldAfterDays, coldAtMs, noncurrentColdDays }: LifecycleRule): boolean {
+  return (coldAfterDays ?? coldAtMs ?? noncurrentColdDays) !== undefined;
 }
 
 /** Returns when an unfinished upload is aborted. A rule for uploads can only have a prefix as its filter. */

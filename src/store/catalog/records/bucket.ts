@@ -95,6 +95,13 @@ const checkpointRuleCodec = defineRecord('checkpoint rule', 1, {
   sites: optional(5, uintField),
   graceMs: optional(6, uintField),
   allowsSmaller: optional(7, flagField),
+  cold: optional(8, flagField),
+});
+
+/** These fields mean the same as in the bucket's record. The write quorum follows from the bucket's. */
+const coldPlacementCodec = defineRecord('cold placement', 1, {
+  classId: required(1, uintField),
+  copies: required(2, uintField),
 });
 
 /** Each field also has a row in `travel`. */
@@ -137,6 +144,8 @@ const fields = {
   isQuotaShared: optional(140, flagField),
   /** The placement class of the bucket. It is set only if the bucket has a placement rule or an erasure code. */
   classId: optional(17, uintField),
+  /** Where this site stores the bucket's cold versions. See ../bucket-classes.ts. */
+  cold: optional(152, recordField(coldPlacementCodec)),
   /** The classes in which the bucket had data when its placement last changed. See catalog/used-classes.ts. */
   formerClasses: optional(63, listField(uintField)),
   /** The ownership controls were deleted. `ownership` is then ObjectWriter, which has the same effect. */
@@ -193,7 +202,7 @@ export const listedBucketDecoder = definition.without(
   'tags',
 );
 
-/** Returns the placement class of new objects. Without a placement rule, the class id equals the number of copies. */
+/** Returns the class of a placement, which for a bucket is its ordinary one. Without a rule, it equals the copies. */
 export function classOf({ classId, copies }: Pick<BucketRecord, 'classId' | 'copies'>): number {
   return classId ?? copies;
 }
@@ -276,6 +285,7 @@ const travel = {
   writeQuorum: { replica: false, edge: true, setAside: true, restore: false, renamedRestore: false },
   blockBytes: { replica: false, edge: true, setAside: true, restore: true, renamedRestore: true },
   classId: { replica: false, edge: false, setAside: true, restore: false, renamedRestore: false },
+  cold: { replica: false, edge: false, setAside: true, restore: false, renamedRestore: false },
   formerClasses: { replica: false, edge: false, setAside: true, restore: false, renamedRestore: false },
 
   // A restore sets the quota when it ends, because setting a quota counts the objects. For the same reason, a standby
@@ -341,11 +351,11 @@ export function sharedSettings(bucket: BucketRecord) {
 /** The names of the settings that are the same in all sites. */
 export const sharedFields: readonly Field[] = fieldNames.filter((field) => travel[field].replica);
 
-type StoredAs = Pick<BucketRecord, 'copies' | 'hasChosenCopies' | 'writeQuorum' | 'blockBytes' | 'classId'>;
+type StoredAs = Pick<BucketRecord, 'copies' | 'hasChosenCopies' | 'writeQuorum' | 'blockBytes' | 'classId' | 'cold'>;
 
 /** Returns the fields that say how this site stores a bucket, from an earlier record of it or from the defaults. */
-export function storedAs({ copies, hasChosenCopies, writeQuorum, blockBytes, classId }: StoredAs): StoredAs {
-  return { copies, hasChosenCopies, writeQuorum, blockBytes, classId };
+export function storedAs({ copies, hasChosenCopies, writeQuorum, blockBytes, classId, cold }: StoredAs): StoredAs {
+  return { copies, hasChosenCopies, writeQuorum, blockBytes, classId, cold };
 }
 
 /**

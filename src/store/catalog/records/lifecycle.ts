@@ -38,13 +38,19 @@ const ruleFields = {
   noncurrentDays: optional(11, uintField),
   keptNoncurrentVersions: optional(12, uintField),
   abortUploadsAfterDays: optional(13, uintField),
+  /** Current versions become cold at this age, or from this date on. */
+  coldAfterDays: optional(14, uintField),
+  coldAtMs: optional(15, uintField),
+  /** A noncurrent version becomes cold this long after it was replaced, unless it is one of the newest few. */
+  noncurrentColdDays: optional(16, uintField),
+  hotNoncurrentVersions: optional(17, uintField),
 };
 
 export type LifecycleRule = RecordOf<typeof ruleFields>;
 
 const fields = {
   rules: required(1, listField(recordField(defineRecord('lifecycle rule', 1, ruleFields)))),
-  /** A setting for transitions. It has no effect without them, but Terraform waits until it can read it back. */
+  /** Both values mean the same for `STANDARD_IA`, but Terraform waits until it can read the setting back. */
   minTransitionSize: optional(2, enumField(['all_storage_classes_128K', 'varies_by_storage_class'])),
 };
 
@@ -70,6 +76,9 @@ const passFields = {
   protectedVersions: required(11, uintField),
   /** Why the last attempt to continue has failed. */
   problem: optional(12, textField),
+  /** The versions that were made cold. */
+  coldVersions: optional(13, uintField),
+  coldBytes: optional(14, uintField),
 };
 
 /** The running or the latest pass over a bucket. */

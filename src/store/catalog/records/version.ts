@@ -89,7 +89,9 @@ const fields = {
   /** The canned ACL of the version. The default is `private`. */
   acl: optional(29, enumField(cannedAcls)),
   websiteRedirect: optional(30, textField),
-  /** How often the tags, the ACL or the lock have changed. Between sites, the record with the higher count wins. */
+  /** The version belongs in the cold placement, in each site that has one. See ../bucket-classes.ts. */
+  isCold: optional(77, flagField),
+  /** How often the tags, the ACL, the lock or `isCold` have changed. Between sites, the higher count wins. */
   changeCount: optional(31, uintField),
   /** In a replicated bucket, the next two fields name the version that was current when this one was written. */
   parentStamp: optional(32, uintField),
@@ -125,6 +127,8 @@ export const listedVersionDecoder = versionCodec.only(
   'etag',
   'checksum',
   'metadata',
+  'classId',
+  'isCold',
 );
 export type ListedVersion = ReturnType<typeof listedVersionDecoder.decode>;
 
