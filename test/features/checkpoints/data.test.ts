@@ -144,7 +144,7 @@ test('a denial in the bucket policy keeps the commit of a checkpoint from every 
   const denial = { ...allow('s3:DeleteObject', `bucket/*${first}*`), Effect: 'Deny', Principal: '*' };
   await sandbox.api.storage.store.changeBucket('bucket', { policy: JSON.stringify({ Statement: [denial] }) });
   await hub.commit([lines.file('a', '2')]);
-  expect((await hub.send('POST', 'prune', { keep: 0 })).body.removed).toHaveLength(1);
+  expect((await hub.send('POST', 'prune', { keep: 0 })).body).toMatchObject({ removed: [{ title: 'Initial commit' }] });
 
   expect((await hub.send('DELETE', 'tag/v1')).status).toBe(200);
   for (const [method, path, body] of [
