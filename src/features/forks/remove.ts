@@ -30,8 +30,8 @@ import { changeQuota } from '../../store/maintenance/pending-quotas.ts';
 import { batchesOf } from './batches.ts';
 import type { ForkDependencies } from './dependencies.ts';
 
-/** In a replicated bucket, each version needs an expectation, a delete and a tombstone. */
-const batchLimits = { entries: 30, bytes: 256 * KiB };
+/** In a replicated bucket, each version needs an expectation, a delete and a tombstone, and may have a queued move. */
+const batchLimits = { entries: 24, bytes: 256 * KiB };
 
 /** See `ForkService.removeFork`. */
 export async function* removeFork(
