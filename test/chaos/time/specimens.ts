@@ -102,7 +102,7 @@ export async function fillPlain(plain: SpecimenBucket, calendar: Calendar, bulkB
   );
   await plain.bucket.must('PUT', '?lifecycle=', lifecycleOf(rule(prefix('pardoned'), expireAfter(1))));
   await plain.bucket.must('PUT', '?lifecycle=', rules);
-  // The store has no transitions. It must refuse the whole document, and so must not apply this expiration.
+  // The store has no such class. It must refuse the whole document, and so must not apply this expiration.
   const transition = '<Transition><Days>1</Days><StorageClass>GLACIER</StorageClass></Transition>';
   await plain.bucket.ask('PUT', '?lifecycle=', lifecycleOf(rule('', transition + expireAfter(2))));
 

@@ -140,7 +140,7 @@ test('a denial in the bucket policy keeps the commit of a checkpoint from every 
   await hub.create({ private: true });
   const first = (await hub.commit([lines.file('a', '1')])).body.commitOid;
   await hub.send('POST', 'tag/main', { tag: 'v1' });
-  await sandbox.commit('--data', 'hf://team/model@v1');
+  await sandbox.commit('--data', 'hf://models/team/model@v1');
   const denial = { ...allow('s3:DeleteObject', `bucket/*${first}*`), Effect: 'Deny', Principal: '*' };
   await sandbox.api.storage.store.changeBucket('bucket', { policy: JSON.stringify({ Statement: [denial] }) });
   await hub.commit([lines.file('a', '2')]);

@@ -21,10 +21,14 @@ export async function writeFiles(folder: string, dataBytes: number): Promise<voi
   }
 }
 
-/** Runs `aws s3 sync`, and rejects if it fails. */
+/** Runs the AWS CLI, and rejects if it fails. */
+export function aws(target: S3Target, ...args: readonly string[]): Promise<string> {
+  const all = ['-m', 'awscli', '--endpoint-url', target.endpoint, ...args];
+  return output((awscli as PythonTool).python, all, awsEnvironment(target));
+}
+
 export async function syncFiles(target: S3Target, folder: string, bucket: string): Promise<void> {
-  const args = ['--endpoint-url', target.endpoint, 's3', 'sync', '--no-progress', folder, `s3://${bucket}`];
-  await output((awscli as PythonTool).python, ['-m', 'awscli', ...args], awsEnvironment(target));
+  await aws(target, 's3', 'sync', '--no-progress', folder, `s3://${bucket}`);
 }
 
 /** Rejects unless the bucket has exactly the files of the folder, byte for byte. No request is repeated. */

@@ -81,7 +81,7 @@ async function forkQuery(call: Request, { url, forkId }: Wanted): Promise<DataQu
 
 async function revisionQuery(call: Request, { url, hub: bucket = '' }: Wanted): Promise<DataQuery | undefined> {
   const [, repository = '', revision] = /^hf:\/\/([^@]*)@(.+)$/s.exec(url) ?? [];
-  const name = parseName(repository);
+  const name = parseName(repository) ?? parseName(repository.replace(/^models\//, ''));
   if (name === undefined || revision === undefined) throw noData(url);
   const prefixes: string[] = [];
   for (const isPrivate of [true, false]) {

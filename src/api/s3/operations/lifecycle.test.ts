@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { elementTexts, errorCode, startTestS3Api } from '../../../../test/support/s3-api.ts';
+import { placeBucket } from '../../../store/catalog/buckets.ts';
 
 const target = '/bucket?lifecycle';
 const document = (...rules: readonly string[]) =>
@@ -15,6 +16,8 @@ const noncurrent = (kept: number) =>
   `<NewerNoncurrentVersions>${kept}</NewerNoncurrentVersions></NoncurrentVersionExpiration>`;
 const sizes = (above: number, below: number) =>
   `<ObjectSizeGreaterThan>${above}</ObjectSizeGreaterThan><ObjectSizeLessThan>${below}</ObjectSizeLessThan>`;
+const cold = '<StorageClass>STANDARD_IA</StorageClass>';
+const transition = (content: string) => `<Transition>${content}${cold}</Transition>`;
 const expiring = (content: string) => `<Filter/>${enabled}<Expiration>${content}</Expiration>`;
 
 test('rules are returned in the form in which they were sent, until they are deleted', async () => {
@@ -34,6 +37,24 @@ test('rules are returned in the form in which they were sent, until they are del
   expect(errorCode(await s3Api.get(target))).toBe('NoSuchLifecycleConfiguration');
 });
 
+test('transitions need a cold placement, and are then returned as they were sent', async () => {
+  await using s3Api = await startTestS3Api();
+  const older = `<NoncurrentDays>0</NoncurrentDays><NewerNoncurrentVersions>2</NewerNoncurrentVersions>${cold}`;
+  const rules = document(
+    `<ID>days</ID><Filter></Filter>${enabled}${days}${transition('<Days>0</Days>')}`,
+    `<ID>date</ID><Filter></Filter>${enabled}${transition('<Date>2030-01-01T00:00:00.000Z</Date>')}`,
+    `<ID>old</ID><Filter></Filter>${enabled}<NoncurrentVersionTransition>${older}</NoncurrentVersionTransition>`,
+  );
+  const refused = await s3Api.put(target, rules);
+  expect([refused.status, refused.text]).toEqual([
+    400,
+    expect.stringMatching(/copyset bucket placement bucket .*--cold/),
+  ]);
+  await placeBucket(s3Api.storage.kv, 'bucket', { placement: { cold: { classId: 2, copies: 2 } }, stamp: 1 });
+  expect((await s3Api.put(target, rules)).status).toBe(200);
+  expect((await s3Api.get(target)).text.replace(/^.*\n| xmlns="[^"]*"/g, '')).toBe(rules);
+});
+
 test('a bucket can have 1,000 rules, which get ids if they have none', async () => {
   await using s3Api = await startTestS3Api();
   const rules = (prefix: string) =>
@@ -43,13 +64,11 @@ test('a bucket can have 1,000 rules, which get ids if they have none', async () 
   expect(new Set(elementTexts((await s3Api.get(target)).text, 'ID')).size).toBe(1000);
 });
 
-test('invalid rules and transitions are refused', async () => {
+test('invalid rules are refused', async () => {
   await using s3Api = await startTestS3Api();
   const valid = `<ID>same</ID><Filter/>${enabled}${days}`;
   const refusals = {
     NotImplemented: [
-      `<Filter/>${enabled}<Transition><Days>1</Days><StorageClass>GLACIER</StorageClass></Transition>`,
-      `<Filter/>${enabled}${days}<NoncurrentVersionTransition/>`,
       `<Filter><Suffix>.tmp</Suffix></Filter>${enabled}${days}`,
       expiring('<Days>1</Days><ExpiredObjectAllVersions>true</ExpiredObjectAllVersions>'),
     ],
@@ -61,6 +80,8 @@ test('invalid rules and transitions are refused', async () => {
       `<Filter><Prefix>a</Prefix>${tag}</Filter>${enabled}${days}`,
       `<Filter/><Status>enabled</Status>${days}`,
       `<Filter/>${enabled}${days}${days}`,
+      `<Filter/>${enabled}${transition('')}`,
+      `<Filter/>${enabled}${transition('<Days>1</Days>').repeat(2)}`,
       ...['', '<Days>1.5</Days>', '<Days>1</Days><Date>2030-01-01</Date>'].map(expiring),
       expiring('<Days>1</Days><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker>'),
     ],
@@ -69,6 +90,8 @@ test('invalid rules and transitions are refused', async () => {
       `<ID>${'x'.repeat(256)}</ID><Filter/>${enabled}${days}`,
       `<Filter/>${enabled}${noncurrent(101)}`,
       `${valid}</Rule><Rule>${valid}`,
+      `<Filter/>${enabled}<Transition><Days>1</Days><StorageClass>GLACIER</StorageClass></Transition>`,
+      `<Filter/>${enabled}${days}<NoncurrentVersionTransition/>`,
     ],
     InvalidRequest: [
       `<Filter/>${enabled}`,

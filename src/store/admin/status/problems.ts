@@ -14,10 +14,10 @@ import type { NodeStatus } from '../../../contracts/admin/site-status.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { isUrl } from '../../../contracts/storage/volume-location.ts';
 import { type BucketRecord, classOf } from '../../catalog/records/bucket.ts';
-import { kindOf } from '../../catalog/records/volume-entry.ts';
 import { isReplicated } from '../../catalog/replicated.ts';
 import { byOwnClass } from '../../catalog/used-classes.ts';
 import { printRule } from '../../layout/layout.ts';
+import { unmetTerm } from '../../maintenance/move-gate.ts';
 import { spaceProblem } from '../../startup/catalog/shared-catalog.ts';
 import type { Storage } from '../../startup/storage.ts';
 import { codeProblems } from './code-problems.ts';
@@ -258,9 +258,7 @@ const maxIssuesPerRule = 10;
  * Warns if there are too few volumes for a bucket's placement rule. Other volumes store those copies in the meantime.
  */
 function unmetRule({ layouts, registry }: Storage, bucket: BucketRecord, classId: number): Issue[] {
-  const { rule = [] } = layouts.known(classId) ?? {};
-  const kinds = registry.all().flatMap(({ entry }) => (entry.state === 'active' ? kindOf(entry) : []));
-  const unmet = rule.find(({ kind, copies }) => kinds.filter((each) => each === kind).length < copies);
+  const unmet = unmetTerm(registry, layouts.known(classId) ?? {});
   if (unmet === undefined) return [];
   return [
     issue(

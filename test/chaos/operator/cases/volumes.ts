@@ -6,6 +6,7 @@ import { pick } from '../../../../src/base/random.ts';
 import type { NewBucket, StoreStatus, VolumeStatus } from '../../../../src/contracts/admin/contract.ts';
 import type { BlockCopies } from '../../../../src/contracts/admin/object-data.ts';
 import { isWhole } from '../../../support/whole.ts';
+import { lifecycleOf, rule } from '../../clients/own-bucket.ts';
 import { addDisk, rootKey } from '../../deployment/deployment.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk, required, rowsOf } from '../desk.ts';
@@ -196,6 +197,19 @@ function conversion(from: Partial<NewBucket>, flags: string, volumeCount: number
   };
 }
 
+async function transition(desk: Desk) {
+  const fixture = await newFixture(desk, manyFiles(4, 140_000));
+  await desk.change(`bucket placement ${fixture.bucket} --erasure 4+2 --cold`);
+  const action = '<Transition><Days>0</Days><StorageClass>STANDARD_IA</StorageClass></Transition>';
+  await desk.configure(fixture.bucket, 'lifecycle', lifecycleOf(rule('', action)));
+  await desk.until('all fragments', async () => {
+    for (const { placement } of await checkCopies(desk, fixture))
+      checkEqual(placement.erasure, '4+2', 'the code of a block');
+    return true;
+  });
+  await checkFixture(desk, fixture);
+}
+
 /** The catalog is in etcd, because the margin of journals would hide that of the data. */
 function slowRepair(command: string) {
   return onlyInDrills(async (desk) => {
@@ -221,6 +235,7 @@ export const placement: Topic = {
     'bucket placement': {
       'to a code': onlyInDrills(dangerous(conversion({}, '--erasure 4+2', 6))),
       'to copies': onlyInDrills(conversion({ erasure: '4+2' }, '--copies 4', 4)),
+      'to a cold code': onlyInDrills(dangerous(transition)),
       'under traffic': onlyInDrills(async (desk) => {
         const files = await putFiles(desk, 'runs', newFiles(['operator/large'], 140_000));
         await desk.change('bucket placement runs --copies 3');
