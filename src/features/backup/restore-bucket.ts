@@ -9,7 +9,7 @@ import { cmd, sh } from '../../base/shell.ts';
 import { nameForRestore } from '../../contracts/admin/backup-service.ts';
 import { checkBucketName, refuseReservedName } from '../../contracts/s3/names.ts';
 import { codeOfClass } from '../../contracts/storage/erasure-code.ts';
-import { dataSetsLevel } from '../../contracts/storage/format-level.ts';
+import { coldPlacementLevel, dataSetsLevel } from '../../contracts/storage/format-level.ts';
 import { type BucketId, newId } from '../../contracts/storage/ids.ts';
 import {
   addBucket,
@@ -140,12 +140,13 @@ export async function openBucket(
   // and heals those that it has lost.
   const placement =
     original === undefined
-      ? await savedCode(context, saved, options)
+      ? { ...(await savedCode(context, saved, options)), cold: await savedColdCode(context, saved, options) }
       : {
           classId: original.classId,
           copies: original.copies,
           writeQuorum: original.writeQuorum,
           hasChosenCopies: original.hasChosenCopies,
+          cold: original.cold,
         };
   const placeholder = await findPlaceholder(kv, name, options);
   if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
@@ -176,14 +177,24 @@ export async function closeBucket(
 }
 
 /** A coded bucket keeps its code if this store can hold it, because copies might not fit on the same disks. */
-async function savedCode({ kv }: ObjectContext, saved: BucketRecord, options: CallOptions) {
+async function savedCode({ kv }: ObjectContext, saved: Pick<BucketRecord, 'classId' | 'copies'>, options: CallOptions) {
   const code = codeOfClass(classOf(saved));
-  try {
-    return code && (await placementWithCode(kv, code, options));
-  } catch (error) {
-    if (!isCopysetError(error, 'precondition_failed')) throw error;
-    return undefined;
-  }
+  return code && (await placementWithCode(kv, code, options).catch(unlessRefused));
+}
+
+/** A cold placement returns only if it has a code. A snapshot does not say on which kind of volumes a class was. */
+async function savedColdCode(context: ObjectContext, { cold }: BucketRecord, options: CallOptions) {
+  if (cold === undefined) return undefined;
+  const coded = await requireEnabledLevel(context.kv, coldPlacementLevel, 'A cold placement', options).then(
+    () => savedCode(context, cold, options),
+    unlessRefused,
+  );
+  return coded && { classId: classOf(coded), copies: coded.copies };
+}
+
+function unlessRefused(error: unknown): undefined {
+  if (!isCopysetError(error, 'precondition_failed')) throw error;
+  return undefined;
 }
 
 /** A new bucket gets this store's default number of copies, because its disks may be different. */

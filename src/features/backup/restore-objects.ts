@@ -182,6 +182,12 @@ const losses: readonly Loss[] = [
       '`copyset bucket placement`.',
   },
   {
+    applies: ({ saved, restored }) => saved.cold !== undefined && restored.cold === undefined,
+    describe: (buckets) =>
+      `The cold objects of ${buckets} are in the ordinary placement, but the original had a cold one. They move when ` +
+      'you add one with `copyset bucket placement --cold`.',
+  },
+  {
     applies: ({ saved, restored }) => !isCoded(saved) && restored.copies < saved.copies,
     describe: (buckets) => `The store keeps fewer copies of ${buckets} than the original had.`,
   },

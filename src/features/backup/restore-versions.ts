@@ -11,6 +11,7 @@ import { heldBackReason, IncompleteFolders } from '../../contracts/checkpoints/l
 import { isLastFile } from '../../contracts/checkpoints/last-files/names.ts';
 import { hasName } from '../../contracts/storage/block-name.ts';
 import type { BucketId } from '../../contracts/storage/ids.ts';
+import { classFor, ownClassesOf, type Placing, placingFor } from '../../store/catalog/bucket-classes.ts';
 import { reloadBucket } from '../../store/catalog/buckets.ts';
 import { adding, planVersions } from '../../store/catalog/plan-versions.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
@@ -68,8 +69,8 @@ export class Restore {
   /** Fills a new bucket. The versions keep their dates, so last files need no order among themselves. */
   async addAll({ bucket, state }: OpenedBucket, versions: () => AsyncIterable<Saved>) {
     const incomplete = new IncompleteFolders();
-    const add = (batch: readonly Saved[]) =>
-      this.#inSession(bucket, async (session) => {
+    const addTo = (placing: Placing, batch: readonly Saved[]) =>
+      this.#inSession(placing, async (session) => {
         const missing = await this.#findMissing({ bucket, state }, batch);
         const copies = await Promise.allSettled(missing.map((saved) => this.#copyBlocks(session, saved)));
         for (const copy of copies) if (copy.status === 'rejected') throw copy.reason;
@@ -80,6 +81,11 @@ export class Restore {
           else if (saved.isCurrent) incomplete.noteMissing(saved.version.key);
         }
       });
+    // Each version goes straight into its own class, because the cold ones may not fit on the ordinary volumes.
+    const add = async (batch: readonly Saved[]) => {
+      for (const own of Map.groupBy(batch, ({ version }) => classFor(bucket.record, version)).values())
+        await addTo(placingFor(bucket.record, (own[0] as Saved).version), own);
+    };
     const addWhere = (isWanted: (saved: Saved) => boolean) =>
       eachBounded(batchesOf(versions(), isWanted), inParallel(batchesAtOnce), add, this.#call);
     let hasLastFiles = false;
@@ -153,8 +159,8 @@ export class Restore {
     }, committing);
   }
 
-  async #inSession<T>({ record }: Stored<BucketRecord>, work: (session: WriteSession) => Promise<T>): Promise<T> {
-    const session = new WriteSession(this.#context, { classId: classOf(record), quorum: record.writeQuorum });
+  async #inSession<T>(placing: Placing, work: (session: WriteSession) => Promise<T>): Promise<T> {
+    const session = new WriteSession(this.#context, { classId: classOf(placing), quorum: placing.writeQuorum });
     return await work(session).finally(session.end);
   }
 
@@ -211,7 +217,7 @@ function inParallel(atOnce: number) {
 
 function requireSameRestore(opened: BucketRecord, now: BucketRecord): void {
   const isSame = now.restore?.snapshot === opened.restore?.snapshot;
-  if (isSame && classOf(now) === classOf(opened) && !now.pausedUntilMs) return;
+  if (isSame && ownClassesOf(now).join() === ownClassesOf(opened).join() && !now.pausedUntilMs) return;
   throw new CopysetError('conflict', `Bucket ${now.name} was changed during the restore; run the restore again`);
 }
 

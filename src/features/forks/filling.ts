@@ -18,10 +18,11 @@ import type { JobControl } from '../../base/jobs/jobs.ts';
 import { KiB } from '../../base/units.ts';
 import type { BucketRights } from '../../contracts/admin/bucket-rights.ts';
 import type { ClassId } from '../../contracts/storage/block-address.ts';
+import { isMisplaced, ownClassesOf } from '../../store/catalog/bucket-classes.ts';
 import { forkCursorName } from '../../store/catalog/forks.ts';
 import { type ForkChange, planForkChanges } from '../../store/catalog/plan-versions.ts';
 import { cursorCodec, cursorKey } from '../../store/catalog/positions.ts';
-import { type BucketRecord, bucketCodec, classOf, type Fork } from '../../store/catalog/records/bucket.ts';
+import { type BucketRecord, bucketCodec, type Fork } from '../../store/catalog/records/bucket.ts';
 import { movePut } from '../../store/catalog/records/move.ts';
 import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
 import { type KeyRange, maxAttempts, type Stored, scanPages, unchanged } from '../../store/catalog/stored.ts';
@@ -39,7 +40,7 @@ const renewEveryMs = 5_000;
 const replayEveryMs = 1_000;
 /** With the record that ends a batch and the fork's own record, a commit stays within the catalog's limits. */
 const batchLimits = { entries: 90, bytes: 256 * KiB };
-const sortedVersion = versionCodec.only('key', 'isDeleteMarker', 'classId', 'tags');
+const sortedVersion = versionCodec.only('key', 'isDeleteMarker', 'classId', 'isCold', 'tags');
 
 export type FillTask = {
   readonly source: BucketRecord;
@@ -50,6 +51,9 @@ export type FillTask = {
   readonly rights: BucketRights | undefined;
   readonly catalogShares: ForkDependencies['catalogShares'];
 };
+
+/** The placement classes of a fork's objects, and whether any object belongs in another one. */
+type Placed = { readonly classes: ReadonlySet<ClassId>; readonly hasMisplaced: boolean };
 
 export class Filling {
   readonly #context: ObjectContext;
@@ -144,10 +148,11 @@ export class Filling {
     }
   }
 
-  /** Step 3. Resolves with the placement classes of the objects. */
-  async #keepCurrent(): Promise<ReadonlySet<ClassId>> {
+  /** Step 3. */
+  async #keepCurrent(): Promise<Placed> {
     const { source, fork, rights } = this.#task;
     const classes = new Set<ClassId>();
+    let hasMisplaced = false;
     let lastKey: string | undefined;
     for await (const page of scanPages(this.#kv, versionsIn(fork.record.id), this.#call)) {
       const dropped: ForkChange[] = [];
@@ -159,6 +164,7 @@ export class Filling {
         lastKey = version.key;
         const lacking = isCurrent ? rights?.lacksToCopy(version) : undefined;
         if (lacking !== undefined) throw unreadable(lacking, source.name, version.key);
+        hasMisplaced ||= isCurrent && isMisplaced(fork.record, version);
         if (isCurrent) classes.add(version.classId);
         else dropped.push({ key });
       }
@@ -166,21 +172,21 @@ export class Filling {
       await this.#renewIfDue();
     }
     if (classes.size === 0) throw noObjects(source.name, fork.record.fork.prefix);
-    return classes;
+    return { classes, hasMisplaced };
   }
 
-  /** Step 4. A source that is being converted has objects in its former classes, so the fork must move them too. */
-  async #finish(atMs: number, classes: ReadonlySet<ClassId>): Promise<BucketRecord> {
+  /** Step 4. The fork must itself move the objects that were still waiting for their move in the source. */
+  async #finish(atMs: number, { classes, hasMisplaced }: Placed): Promise<BucketRecord> {
     const { source, fork } = this.#task;
     await this.#requireWholeLog();
-    const former = [...classes].filter((classId) => classId !== classOf(fork.record));
+    const former = [...classes].filter((classId) => !ownClassesOf(fork.record).includes(classId));
     const record: BucketRecord = {
       ...fork.record,
       fork: { ...fork.record.fork, atMs },
       formerClasses: former.length > 0 ? former : undefined,
       pendingQuotaBytes: source.pendingQuotaBytes ?? source.quotaBytes,
     };
-    const move = former.length > 0 ? [movePut(record, this.#context.stamps.next().stamp)] : [];
+    const move = hasMisplaced ? [movePut(record, this.#context.stamps.next().stamp)] : [];
     const put = [{ key: fork.key, value: bucketCodec.encode(record) }, ...move];
     await this.#commit(async () => ({ put, delete: [this.#cursor.key] }));
     return record;

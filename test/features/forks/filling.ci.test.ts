@@ -7,11 +7,15 @@ import { seededRandom } from '../../../src/base/random.ts';
 import { Filling } from '../../../src/features/forks/filling.ts';
 import { removeWhole } from '../../../src/features/forks/remove.ts';
 import { newFork } from '../../../src/features/forks/source.ts';
-import { addBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
+import { addBucket, changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
 import { forkCursorName } from '../../../src/store/catalog/forks.ts';
+import { makeCold } from '../../../src/store/catalog/lifecycle/transition.ts';
 import { openCursor, removeCursor, trimChanges } from '../../../src/store/catalog/positions.ts';
 import { setQuota } from '../../../src/store/catalog/quotas.ts';
 import type { Fork } from '../../../src/store/catalog/records/bucket.ts';
+import { readConversions } from '../../../src/store/catalog/records/move.ts';
+import { versionCodec, versionsIn } from '../../../src/store/catalog/records/version.ts';
+import { scanRecords } from '../../../src/store/catalog/stored.ts';
 import { defaultJournalLimits } from '../../../src/store/kv/journal/options.ts';
 import { type Kv, withCommit } from '../../../src/store/kv/kv.ts';
 import { isAcceptedWhenFull } from '../../../src/store/kv/limits.ts';
@@ -135,6 +139,22 @@ test('a slow job moves its cursor, so that the log can be trimmed, and still kee
   expect((await storage.kv.status()).trimmedTo).toBeGreaterThan(began);
   await collect(storage);
   expect(moments).toContain(await contentOf(storage, 'fork'));
+});
+
+test.each([false, true])('a fork moves only the cold objects that were still waiting (%s)', async (isWaiting) => {
+  const { storage, write } = await start(1);
+  const { kv, stamps } = storage.context;
+  await changeBucket(kv, 'data', (bucket) => ({ ...bucket, cold: { classId: 2, copies: 2 } }));
+  await write('train/0');
+  const bucket = await findBucket(kv, 'data');
+  if (isWaiting)
+    for await (const version of scanRecords(kv, versionCodec, versionsIn(bucket.record.id)))
+      await makeCold(kv, version, { bucket, stamps });
+  await storage.store.put('data', 'train/1', { headers: noHeaders, body: bodyOf(Buffer.from('cold')), isCold: true });
+  await fork(storage, async () => undefined);
+  const { record } = await findBucket(kv, 'fork');
+  expect(record.formerClasses).toBeUndefined();
+  expect((await readConversions(kv, {})).has(record.id)).toBe(isWaiting);
 });
 
 test('a job whose cursor was removed commits nothing more', async () => {

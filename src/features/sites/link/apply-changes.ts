@@ -27,14 +27,16 @@ import type { LinkCommit, LinkRun } from './link-run.ts';
 
 /**
  * The most operations that one change adds to a commit: two expectations, two puts, a delete, and a count. With a
- * quota, it may also delete the result of an upload. A change of an upload or a lock adds up to five.
+ * quota, it may also delete the result of an upload, and with a cold placement it may write or delete a queued move.
+ * A change of an upload or a lock adds up to five.
  */
 export function operationsOf(bucket: BucketRecord, change: BucketChange): number {
   const { version, removed, upload, part, endedUpload, lock, endedLock } = change;
   const forOpen = (upload ?? part ?? endedUpload ?? lock ?? endedLock) === undefined ? 0 : 5;
   if (forOpen > 0 && version === undefined) return forOpen;
   const forContent = isInRepository((version ?? removed)?.key ?? '') ? operationsPerContent : 0;
-  return (removed === undefined ? 3 : 5) + forContent + forOpen + (tracksUsage(bucket) ? 1 : 0);
+  const forMove = bucket.cold === undefined ? 0 : 1;
+  return (removed === undefined ? 3 : 5) + forContent + forOpen + forMove + (tracksUsage(bucket) ? 1 : 0);
 }
 
 /** The state of one version in this site, with the stored record that a commit must expect. */
@@ -53,11 +55,10 @@ export async function readLocal({ deps, call }: LinkRun, name: VersionName): Pro
 export type Arrival = {
   readonly changes: readonly BucketChange[];
   /**
-   * The ids of the versions whose blocks are durable in the placement class `classId`. This site had neither their
-   * records nor their tombstones when it began to fetch them.
+   * The ids of the fetched versions, each with the placement class in which its blocks are durable. This site had
+   * neither their records nor their tombstones when it began to fetch them.
    */
-  readonly fetched: ReadonlySet<string>;
-  readonly classId: number;
+  readonly fetched: ReadonlyMap<string, number>;
   /** The keys of the early parts that the commit replaces with versions. */
   readonly taken?: readonly Uint8Array[];
 };
@@ -138,14 +139,15 @@ function withId(name: VersionName): [string, VersionName] {
  * Returns the received record as this site stores it. Only the placement class and the wrapping of the content key
  * differ between sites. Throws `conflict` if this site neither has the version nor has fetched its blocks.
  */
-function localRecord(received: VersionRecord, { record }: LocalVersion, { fetched, classId }: Arrival): VersionRecord {
+function localRecord(received: VersionRecord, { record }: LocalVersion, { fetched }: Arrival): VersionRecord {
   if (received.isDeleteMarker) return received;
   if (record !== undefined) {
     assert(record.etag === received.etag, 'two records of a version have the same content');
     const { blocks, manifest, manifestDepth, encryption } = record;
     return { ...received, classId: record.classId, blocks, manifest, manifestDepth, encryption };
   }
-  if (fetched.has(idOf(received))) return { ...received, classId };
+  const classId = fetched.get(idOf(received));
+  if (classId !== undefined) return { ...received, classId };
   throw new CopysetError('conflict', 'a version disappeared while its change was on its way');
 }
 

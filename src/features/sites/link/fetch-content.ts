@@ -2,11 +2,12 @@
  * Makes the blocks of a link's versions durable in this site. The link fetches small versions itself, because every
  * confirmation of a standby waits for them. It leaves the others to the intake (blocks/intake.ts).
  */
-import type { CallOptions } from '../../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { crc32 } from '../../../base/hash/hash.ts';
 import { runForTeam } from '../../../base/teams/current-team.ts';
+import { coldPlacingOf, ownClassesOf, type Placing } from '../../../store/catalog/bucket-classes.ts';
 import { classOf } from '../../../store/catalog/records/bucket.ts';
 import type { VersionName, VersionRecord } from '../../../store/catalog/records/version.ts';
 import type { PlacedRef } from '../../../store/object/content/manifest.ts';
@@ -16,16 +17,19 @@ import { mayHaveBase, minVersionBytes } from '../blocks/bases/candidates.ts';
 import { siteReceiver } from '../blocks/bases/site-receiver.ts';
 import type { TaskReport } from '../blocks/carrier.ts';
 import type { Downloader } from '../blocks/download.ts';
-import { type Intake, orderFor, partNumbers } from '../blocks/intake.ts';
+import { type Intake, type Order, orderFor, partNumbers } from '../blocks/intake.ts';
 import { type Block, isUnavailableInSource, storeBlock } from '../blocks/store-block.ts';
 import { idOf } from '../protocol/core/merge.ts';
+import { isAwaitedStandby } from '../protocol/core/roles.ts';
 import type { LinkRun } from './link-run.ts';
 
 export class ContentFetcher {
-  /** The placement class that the bucket had in this site when the run began. */
+  /** The ordinary class, and all classes, that the bucket had in this site when the run began. */
   readonly classId: number;
+  readonly classes: readonly number[];
   readonly intake: Intake;
   readonly #run: LinkRun;
+  readonly #cold: Placing | undefined;
   readonly #call: CallOptions;
   readonly #downloader: Downloader;
   readonly #bases: BaseFinder;
@@ -33,11 +37,13 @@ export class ContentFetcher {
   constructor(run: LinkRun, call: CallOptions) {
     const { intakes, source, context, candidates } = run.deps;
     this.classId = classOf(run.bucket);
+    this.classes = ownClassesOf(run.bucket);
+    this.#cold = coldPlacingOf(run.bucket);
     this.intake = intakes.of(source);
     this.#run = run;
     this.#call = call;
     this.#downloader = intakes.downloaderFor(source);
-    const receiver = siteReceiver(context, this.#downloader, this.classId);
+    const receiver = siteReceiver(context, this.#downloader, this.classes);
     this.#bases = new BaseFinder({ candidates, receiver, clock: context.clock, ...call });
   }
 
@@ -67,14 +73,44 @@ export class ContentFetcher {
   }
 
   /**
-   * Resolves when an early part protects the whole content of a large version. `onDealt` is called when all its blocks
-   * have been requested.
+   * Resolves with the class in which an early part protects the whole content of a large version. `onDealt` is called
+   * when all its blocks have been requested.
    */
-  async receive(version: VersionRecord, onDealt: () => void): Promise<void> {
+  async receive(version: VersionRecord, onDealt: () => void): Promise<number> {
+    const cold = version.isCold === true ? this.#cold : undefined;
+    try {
+      if (cold !== undefined && (await this.#goesStraightTo(cold, version)))
+        return await this.#receiveIn({ classId: classOf(cold), quorum: cold.writeQuorum }, version, onDealt);
+    } catch (error) {
+      // Cold volumes that fail or are full must not hold up later changes. The version then waits for its move.
+      throwIfAborted(this.#call.signal);
+      throwIfBug(error);
+      if (unreadableVersion(error) !== undefined || isCopysetError(error, 'site.unreachable')) throw error;
+    }
+    return await this.#receiveIn({ classId: this.classId, quorum: this.#run.bucket.writeQuorum }, version, onDealt);
+  }
+
+  /**
+   * A cold version goes where this site already has its data, as for a copy or a fork. Otherwise a scan writes it into
+   * the cold class, because a whole bucket may not fit on the ordinary volumes. Outside a scan, announced parts may be
+   * waiting in the ordinary class. A standby for which clients wait never depends on its cold volumes.
+   */
+  async #goesStraightTo(cold: Placing, version: VersionRecord): Promise<boolean> {
+    const { bucket, link, deps } = this.#run;
+    const { blocks } = deps.context;
+    const first = version.manifest ?? version.blocks[0];
+    if (first === undefined || isAwaitedStandby(bucket.sites, bucket.sites.self)) return false;
+    if (!(await blocks.canWrite(classOf(cold), { ...this.#call, quorum: cold.writeQuorum }))) return false;
+    const isIn = async (classId: number) =>
+      (await blocks.findAbsent([first.name], { ...this.#call, classId })).size === 0;
+    return (await isIn(classOf(cold))) || (link.scan !== undefined && !(await isIn(this.classId)));
+  }
+
+  async #receiveIn(placing: Pick<Order, 'classId' | 'quorum'>, version: VersionRecord, onDealt: () => void) {
     const { deps } = this.#run;
     // A link that starts again replaces the part that it has made for this version.
     const wholeNumber = crc32(utf8(idOf(version))) % partNumbers;
-    const order = { ...orderFor(this.#run.bucket, deps.source, version), classId: this.classId, wholeNumber };
+    const order = { ...orderFor(this.#run.bucket, deps.source, version), ...placing, wholeNumber };
     const findBase = async (block: PlacedRef) => {
       const base = this.intake.pool.wantsDifferences ? await this.#bases.find(version, block) : undefined;
       return base && { classId: base.classId, ranges: base.ranges };
@@ -91,6 +127,7 @@ export class ContentFetcher {
     // similar.
     if (await this.#hasBase(version).catch(throwIfBug)) this.intake.similar.set(order.bucketId, true);
     else if (plainBytes >= minVersionBytes) this.intake.similar.delete(order.bucketId);
+    return placing.classId;
   }
 
   /**

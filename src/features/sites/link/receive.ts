@@ -10,7 +10,8 @@ import { allDone, InFlight } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { KiB, MiB } from '../../../base/units.ts';
-import { classOf, tracksUsage } from '../../../store/catalog/records/bucket.ts';
+import { ownClassesOf } from '../../../store/catalog/bucket-classes.ts';
+import { tracksUsage } from '../../../store/catalog/records/bucket.ts';
 import { type BucketChange, bucketChangeCodec } from '../../../store/catalog/records/bucket-log.ts';
 import type { VersionRecord } from '../../../store/catalog/records/version.ts';
 import { isStandby } from '../../../store/catalog/replicated.ts';
@@ -105,8 +106,8 @@ type Unit = {
   readonly steps: readonly Step[];
   readonly resources: DisposableStack;
   readonly tasks: InFlight;
-  /** The ids of the versions whose blocks this unit fetches. */
-  readonly fetched: Set<string>;
+  /** The ids of the versions whose blocks this unit fetches, each with the class that gets them. */
+  readonly fetched: Map<string, number>;
   /** The contents that early parts protect when the tasks have ended, by the ids of their versions. */
   readonly early: Map<string, EarlyContent>;
   /** The uploads that the unit has ended in this site. */
@@ -144,7 +145,7 @@ class Pipeline {
       steps,
       resources,
       tasks: new InFlight(),
-      fetched: new Set(),
+      fetched: new Map(),
       early: new Map(),
       ended: [],
     };
@@ -174,8 +175,10 @@ class Pipeline {
       if (mayHaveBase(version)) await this.#awaitBase(version);
       // The next version follows as soon as all blocks of this one have been requested.
       const dealt = Promise.withResolvers<void>();
-      unit.early.set(idOf(version), this.#contentOf(version));
-      const receiving = this.#fetcher.receive(version, dealt.resolve);
+      const receiving = this.#fetcher.receive(version, dealt.resolve).then((classId) => {
+        unit.fetched.set(idOf(version), classId);
+        unit.early.set(idOf(version), { ...this.#contentOf(version), classId });
+      });
       track(receiving);
       await Promise.race([dealt.promise, receiving]);
     }
@@ -207,7 +210,7 @@ class Pipeline {
     const isMissing = locals.map(({ record, isRemoved }) => record === undefined && !isRemoved);
     const missing = new Map(unseen.filter((_, at) => isMissing[at]).map((version) => [idOf(version), version]));
     for (const [id, version] of missing) {
-      fetched.add(id);
+      fetched.set(id, this.#fetcher.classId);
       this.#arriving.set(id, version);
       resources.defer(() => void this.#arriving.delete(id));
     }
@@ -284,15 +287,14 @@ class Pipeline {
 
   #commit({ fetched, early, session, ended }: Unit, steps: readonly Step[]): Promise<void> {
     const run = this.#run;
-    const { classId } = this.#fetcher;
-    const arrival = { changes: steps.map(({ change }) => change), fetched, classId };
+    const arrival = { changes: steps.map(({ change }) => change), fetched };
     const { link } = steps.at(-1) as Step;
     const hadQuota = tracksUsage(run.bucket);
     const ids = new Set(steps.flatMap(({ change: { version } }) => (version === undefined ? [] : idOf(version))));
     return present(session, 'the session of the unit').commit(async (guard) => {
       const epoch = stillPlaced(guard);
       for (let tries = 0; tries < maxTries; tries++) {
-        if (classOf(run.bucket) !== classId || tracksUsage(run.bucket) !== hadQuota)
+        if (ownClassesOf(run.bucket).join() !== this.#fetcher.classes.join() || tracksUsage(run.bucket) !== hadQuota)
           throw new CopysetError('conflict', `the placement or the quota of bucket ${run.bucket.name} has changed`);
         await run.waitWhilePaused();
         const contents = [...ids].flatMap((id) => early.get(id) ?? []);

@@ -6,10 +6,12 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { type BucketId, newId } from '../../../contracts/storage/ids.ts';
+import { ownClassesOf } from '../../../store/catalog/bucket-classes.ts';
 import { addBucket } from '../../../store/catalog/buckets.ts';
 import { findReplaceable } from '../../../store/catalog/find-version.ts';
 import { adding, planVersions, type RecordChange, removing, replacing } from '../../../store/catalog/plan-versions.ts';
 import { type BucketRecord, bucketCodec, bucketKey, fieldsFor } from '../../../store/catalog/records/bucket.ts';
+import { movePut } from '../../../store/catalog/records/move.ts';
 import {
   siteNumberOf,
   tombstoneKey,
@@ -74,7 +76,7 @@ export async function setAside(run: LinkRun, name: VersionName, options: SetAsid
     const to = await planChange(run, holder.record, arriving);
     return {
       expect: [unchanged(holder), ...from.expect, ...to.expect],
-      put: [...to.put, ...(stored.record.lock === undefined ? [] : [lockedBucketPut(holder)]), ...from.put],
+      put: [...to.put, ...holderPuts(holder, stored.record), ...from.put],
       delete: [...from.delete, ...to.delete],
       link: counted(run, 'setAside'),
     };
@@ -86,9 +88,20 @@ function planChange({ deps, call }: LinkRun, bucket: BucketRecord, change: Recor
   return planVersions(kv, bucket, { cause: 'rejoin', changes: [change], stamps }, call);
 }
 
-/** A locked version stays locked. Its new bucket needs object lock, so that the root key can release a legal hold. */
-function lockedBucketPut({ key, record }: Stored<BucketRecord>): Put {
-  return { key, value: bucketCodec.encode({ ...record, versioning: 'enabled', objectLock: record.objectLock ?? {} }) };
+/**
+ * A locked version stays locked. Its new bucket needs object lock, so that the root key can release a legal hold. That
+ * bucket may also be older than the version's placement. It must then move the version, and until then count its class.
+ */
+function holderPuts({ key, record }: Stored<BucketRecord>, version: VersionRecord): Put[] {
+  const { lock, classId, isDeleteMarker, stamp } = version;
+  const isElsewhere = !isDeleteMarker && !ownClassesOf(record).includes(classId);
+  if (lock === undefined && !isElsewhere) return [];
+  const value = bucketCodec.encode({
+    ...record,
+    ...(lock && { versioning: 'enabled', objectLock: record.objectLock ?? {} }),
+    ...(isElsewhere && { formerClasses: [...new Set(record.formerClasses).add(classId)] }),
+  });
+  return [{ key, value }, ...(isElsewhere ? [movePut(record, stamp)] : [])];
 }
 
 /**
@@ -105,7 +118,7 @@ async function withFreeId(run: LinkRun, holder: BucketRecord, version: VersionRe
 }
 
 /**
- * Undoes a change of a version that only this site has: it drops the tombstone, or takes the home's tags, ACL and lock.
+ * Undoes a change of a version that only this site has: it drops the tombstone, or takes the home's attributes.
  * The merge rule would otherwise ignore the home's record.
  */
 export function discardLocalState(run: LinkRun, local: LocalVersion, home: VersionRecord): Promise<void> {
@@ -122,8 +135,8 @@ export function discardLocalState(run: LinkRun, local: LocalVersion, home: Versi
   return run.transact(async () => {
     const { stored } = await readLocal(run, home);
     if (stored === undefined) return {};
-    const { tags, acl, lock, changeCount, homeEpoch } = home;
-    const record = { ...stored.record, tags, acl, lock, changeCount, homeEpoch };
+    const { tags, acl, lock, isCold, changeCount, homeEpoch } = home;
+    const record = { ...stored.record, tags, acl, lock, isCold, changeCount, homeEpoch };
     return planChange(run, run.bucket, replacing(stored, record));
   });
 }

@@ -315,16 +315,17 @@ async function isLacking(run: LinkRun, version: VersionRecord, local: LocalVersi
   const isBehind = !local.isRemoved && (local.record === undefined || isNewer(version, local.record));
   if (isBehind) return true;
   if (onlyMerges(run)) return false;
-  const isEqual =
-    local.record !== undefined && !isNewer(local.record, version) && hasSameAttributes(local.record, version);
-  if (isEqual) return false;
-  // This site has deleted or changed the version, and the home does not know that.
-  if (run.link.rejoin?.isRunning !== true)
+  const own = local.record !== undefined && hasSameAttributes(local.record, version) ? local.record : undefined;
+  if (own !== undefined && !isNewer(own, version) && own.isCold === version.isCold) return false;
+  // This site has deleted or changed the version, and the home does not know that. Undoing a mere transition loses
+  // nothing that a client has written, so it needs no operator.
+  if (own === undefined && run.link.rejoin?.isRunning !== true)
     throw diverged(run.ends, `a change of s3://${run.ends.bucket}/${version.key}`);
   await discardLocalState(run, local, version);
   return true;
 }
 
+/** Compares the attributes that clients can change. */
 function hasSameAttributes(left: VersionRecord, right: VersionRecord): boolean {
   const describe = ({ acl, tags = {}, lock }: VersionRecord) =>
     JSON.stringify([acl, tags, lock?.retention, lock?.hasLegalHold]);

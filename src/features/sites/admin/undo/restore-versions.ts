@@ -11,6 +11,7 @@ import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
 import { give } from '../../../../base/memory/block-memory.ts';
 import { MiB } from '../../../../base/units.ts';
 import { hasName } from '../../../../contracts/storage/block-name.ts';
+import { placingFor } from '../../../../store/catalog/bucket-classes.ts';
 import { findBucket, reloadBucket } from '../../../../store/catalog/buckets.ts';
 import {
   defineRecord,
@@ -154,7 +155,8 @@ export class Restorer {
   async #restoreOne(task: Task, options: CallOptions): Promise<Result> {
     const { context } = this.#deps;
     const { record } = task.bucket;
-    const session = new WriteSession(context, { classId: classOf(record), quorum: record.writeQuorum });
+    const placing = placingFor(record, task.version);
+    const session = new WriteSession(context, { classId: classOf(placing), quorum: placing.writeQuorum });
     try {
       if ((await this.#planWrite(task, options)) === undefined) return { outcome: 'changed' };
       await this.#storeContent(session, task, options);

@@ -8,9 +8,10 @@
  * - A lost block is fetched from the other site, and verified by its name.
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
+import { placingsOf } from '../../../../store/catalog/bucket-classes.ts';
 import { removesOnlyAtHome, weakens } from '../../../../store/catalog/object-lock.ts';
 import { planRewrite } from '../../../../store/catalog/plan-versions.ts';
-import { bucketCodec, sharedSettings } from '../../../../store/catalog/records/bucket.ts';
+import { bucketCodec, classOf, sharedSettings } from '../../../../store/catalog/records/bucket.ts';
 import {
   isSameRecord,
   tombstoneKey,
@@ -93,7 +94,10 @@ async function replaceContent(comparison: Comparison, { name, home }: Pair, own:
 async function replaceAttributes(comparison: Comparison, own: VersionRecord, home: VersionRecord): Promise<string> {
   const { run } = comparison;
   const taken = `The values of site ${run.deps.source} were copied.`;
-  const hasMissedChange = isNewer(home, own) && !compareRecords(own, home).includes('metadata');
+  // A missed transition counts as a difference in metadata, but leaves nothing that is worth setting aside.
+  const { isCold, changeCount, homeEpoch } = home;
+  const hasMissedChange =
+    isNewer(home, own) && !compareRecords({ ...own, isCold, changeCount, homeEpoch }, home).includes('metadata');
   if (hasMissedChange && !losesLock(run, own, home)) {
     const { isReadable } = await comparison.ask(resendVersion, { version: home, onlyChecks: false });
     if (isReadable) return taken;
@@ -142,12 +146,13 @@ export async function restoreBlocks(run: LinkRun, own: VersionRecord, other: Ver
   const { deps, bucket, call } = run;
   const { context } = deps;
   const { classId } = own;
+  const { writeQuorum: quorum } = placingsOf(bucket).find((each) => classOf(each) === classId) ?? bucket;
   const local = new LocalCopy(deps, bucket.id, call);
   const downloader = deps.intakes.downloaderFor(deps.source);
   const fetch = (block: Block) => downloader.download({ ...block, classId: other.classId }, call);
   const restore = async ({ name, bytes }: Block) => {
     if (await local.canRead({ name, bytes, classId })) return;
-    const session = new WriteSession(context, { classId, quorum: bucket.writeQuorum });
+    const session = new WriteSession(context, { classId, quorum });
     try {
       await storeBlock(session, { name, bytes }, { ...call, fetch, isBackground: true });
       await session.commit(async (guard) => {

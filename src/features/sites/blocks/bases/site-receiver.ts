@@ -1,5 +1,6 @@
 /** Gives the search for bases the blocks of a site. */
 import type { CallOptions } from '../../../../base/async/abort.ts';
+import { isCopysetError } from '../../../../base/errors.ts';
 import { moveOut } from '../../../../base/memory/block-memory.ts';
 import { decodeNode, walkContent } from '../../../../store/object/content/manifest.ts';
 import type { ObjectContext } from '../../../../store/object/context.ts';
@@ -12,14 +13,18 @@ import type { Receiver } from './receiver.ts';
 const quietly = { skipsTiers: true, mayBeGone: true };
 
 /**
- * `classId` is the placement class into which the link writes. Manifests are read there, because the record of an
+ * `classes` are the placement classes into which the link writes. Manifests are read there, because the record of an
  * arriving version still names the source's class.
  */
-export function siteReceiver(context: ObjectContext, downloader: Downloader, classId: number): Receiver {
+export function siteReceiver(context: ObjectContext, downloader: Downloader, classes: readonly number[]): Receiver {
   const { blocks, nodes, clock } = context;
   const readNode = ({ name }: BlockLocation, { signal }: CallOptions) => {
-    const read = () => blocks.read({ name, classId }, { ...quietly, signal });
-    return nodes?.read(name, read) ?? read().then(decodeNode);
+    const read = (at = 0): Promise<Uint8Array> =>
+      blocks.read({ name, classId: classes[at] as number }, { ...quietly, signal }).catch((error: unknown) => {
+        if (!isCopysetError(error, 'block.unavailable') || at + 1 === classes.length) throw error;
+        return read(at + 1);
+      });
+    return nodes?.read(name, () => read()) ?? read().then(decodeNode);
   };
   return {
     blocksIn: (version, window, call) =>

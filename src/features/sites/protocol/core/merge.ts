@@ -2,7 +2,7 @@
  * The merge rule: a site holds the versions that it has received, minus the tombstones that it has received. Both sets
  * only grow, and their union does not depend on order or repetition, so sites that have received the same changes are
  * equal. The rule never consults the bucket's versioning setting. Of two records of the same version, which differ in
- * tags or ACL, the record with the higher epoch wins, and within an epoch the record with the higher change count.
+ * attributes, the record with the higher epoch wins, and within an epoch the record with the higher change count.
  */
 import type { VersionName, VersionRecord } from '../../../../store/catalog/records/version.ts';
 

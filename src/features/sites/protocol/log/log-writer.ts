@@ -346,7 +346,11 @@ function planBatch(bucket: BucketId, head: LogHead, puts: readonly LoggedPut[], 
     nonce,
     changes: head.end.changes + changes.length,
     removals: head.end.removals + changes.filter(({ removed }) => removed !== undefined).length,
-    bytes: changes.reduce((sum, { version }) => sum + (version?.bytes ?? 0), head.end.bytes),
+    // A version whose attributes have changed was logged before, and its data does not cross the link again.
+    bytes: changes.reduce(
+      (sum, { version }) => sum + (version?.changeCount ? 0 : (version?.bytes ?? 0)),
+      head.end.bytes,
+    ),
     recordBytes: puts.reduce((sum, { bytes }) => sum + bytes, head.end.recordBytes + bytesPerBatch),
   };
   const sinceRevision = (puts[0]?.revision ?? 1) - 1;

@@ -19,8 +19,8 @@ import type { BucketName, Copy } from '../../protocol/messages.ts';
 import { findSame, storeSites } from '../store-roles.ts';
 import { type DeletionNote, deletionNoteCodec, deletionNoteKey, reservationCodec, reservationKey } from './records.ts';
 
-/** A removal takes up to nine operations, and the commit stores its record again. */
-const perCommit = { versions: 10, bytes: 256 * KiB };
+/** A removal takes up to ten operations, and the commit stores its record again. */
+const perCommit = { versions: 9, bytes: 256 * KiB };
 
 /**
  * Makes the copy unusable, and resolves with false if the note does not apply to it. A copy that an operator has made
