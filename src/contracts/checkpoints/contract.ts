@@ -75,6 +75,8 @@ export type CheckpointInfo = {
 export type ListedCheckpoint = CheckpointInfo & {
   readonly isDue: boolean;
   readonly keptBecause?: KeepReason | undefined;
+  /** Set if a rule sends it to the cold placement, or has done so. */
+  readonly isCold?: boolean | undefined;
 };
 
 /** `warnings` are the reasons to doubt the answer, written for people. A client must show them. */

@@ -9,6 +9,7 @@ import { assert } from '../../base/assert.ts';
 import { defaultGraceMs, type KeepReason } from '../../contracts/checkpoints/contract.ts';
 import { matchesRun } from '../../contracts/checkpoints/pattern.ts';
 import { patternOf } from '../../contracts/checkpoints/rules.ts';
+import { appliesTransitions } from '../../store/catalog/lifecycle/transition.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplicated } from '../../store/catalog/replicated.ts';
 import { type Checkpoint, isKept } from './run-reader.ts';
@@ -21,6 +22,7 @@ export type Retention = {
   readonly sites: number;
   readonly graceMs: number;
   readonly allowsSmaller: boolean;
+  readonly cold: boolean;
 };
 
 /** A rule that keeps more than this many gets its other successors checked only by the judgment. */
@@ -56,6 +58,7 @@ export function retentionOf(bucket: BucketRecord, folder: string): Retention {
     sites: rules.length === 0 ? defaultSites : Math.max(...rules.map(({ sites = defaultSites }) => sites)),
     graceMs: Math.max(0, ...rules.map(({ graceMs = defaultGraceMs }) => graceMs)),
     allowsSmaller: rules.some(({ allowsSmaller }) => allowsSmaller === true),
+    cold: appliesTransitions(bucket) && rules.some(({ cold }) => cold === true),
   };
 }
 

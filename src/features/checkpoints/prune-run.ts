@@ -1,8 +1,12 @@
-/** Judges one run at the bucket's home, and deletes the checkpoints whose grace period has ended. */
+/**
+ * Judges one run at the bucket's home, deletes the checkpoints whose grace period has ended, and sends those that stay
+ * to the cold placement.
+ */
 import type { Expiry } from '../../store/catalog/lifecycle/expire.ts';
 import { isReplicated, readLinkReports } from '../../store/catalog/replicated.ts';
 import type { Revision } from '../../store/kv/kv.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
+import { sendToCold } from './cold.ts';
 import { type Deletion, deleteCheckpoint, deleteReplaced, revisionOfUploads } from './delete-checkpoint.ts';
 import { readDurability } from './describe.ts';
 import { Grace, type Sightings } from './grace.ts';
@@ -33,6 +37,16 @@ const isDue = ({ keptBecause }: Verdict) => keptBecause === undefined;
 /** Returns the run without the verdicts on what has been deleted, or undefined if the folder is no run. */
 export async function pruneRun(pruning: Pruning, state: RunState): Promise<Run | undefined> {
   const { context, bucket, signal } = pruning;
+  const run = await deleteRipe(pruning, state);
+  if (run?.info.latest.outcome !== 'found') return run;
+  // Until the newest checkpoint has arrived in another site, a job there resumes from an older one.
+  if (Math.max(1, run.info.latest.checkpoint.durableIn.length) >= run.retention.sites)
+    await sendToCold(new RunReader(context, bucket.record, state.folder, { signal }), run.cold, pruning);
+  return run;
+}
+
+async function deleteRipe(pruning: Pruning, state: RunState): Promise<Run | undefined> {
+  const { context, bucket, signal } = pruning;
   const reader = new RunReader(context, bucket.record, state.folder, { signal });
   const reached = await readReached(pruning);
   const durability = await readDurability(context.kv, bucket.record, { signal });
@@ -47,17 +61,17 @@ export async function pruneRun(pruning: Pruning, state: RunState): Promise<Run |
   for (const { checkpoint } of run.verdicts.filter(isDue))
     uploads.set(checkpoint, await revisionOfUploads(reader, checkpoint));
   const grace = new Grace(state.earlier, { nowMs: context.clock.monotonicMs(), graceMs: retention.graceMs });
-  // Other files in the folder of a successor do not matter, so only the revision of its committed ones counts.
+  // Other files in the folder of a successor do not matter, so only its committed ones count.
   const isSafe = (each: Checkpoint) =>
-    durability.countSites(each) >= retention.sites && grace.observe(`${each.commit.id} ${each.revision}`);
+    durability.countSites(each) >= retention.sites && grace.observe(each.writes.committed);
   const { verdicts, successors } = await judgeRun(checkpoints, { ...retention, isSafe, step: () => reader.step() });
-  const isQuiet = ([each, revision]: [Checkpoint, Revision]) => grace.observe(`${each.fingerprint} ${revision}`);
+  const isQuiet = ([each, revision]: [Checkpoint, Revision]) => grace.observe(`${each.writes.all} ${revision}`);
   const quiet = new Map([...uploads].filter(isQuiet));
   const ripe = verdicts.filter((verdict) => isDue(verdict) && quiet.has(verdict.checkpoint));
   if (pruning.confirm !== undefined && ripe.length > 0) {
     // A missing record could be that of a rollback, or of the file whose tag or lock keeps a checkpoint.
     await pruning.confirm();
-    return await pruneRun({ ...pruning, confirm: undefined }, state);
+    return await deleteRipe({ ...pruning, confirm: undefined }, state);
   }
   state.remember(grace.sightings);
   // The judgment may have taken a commit from the cache, although its blocks have been lost since.

@@ -16,8 +16,9 @@ import { matchesRun } from '../../contracts/checkpoints/pattern.ts';
 import { changedRules, patternOf } from '../../contracts/checkpoints/rules.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import { refusePartialFork } from '../../store/catalog/forks.ts';
+import { requireColdPlacement } from '../../store/catalog/lifecycle/transition.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
-import { mayLackVersions } from '../../store/catalog/replicated.ts';
+import { isReplica, mayLackVersions } from '../../store/catalog/replicated.ts';
 import type { Checkpoints } from '../../store/object/checkpoint-contract.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import type { Charged } from '../../store/object/store.ts';
@@ -111,6 +112,7 @@ async function list(
   { signal }: CallOptions,
 ): Promise<CheckpointPage> {
   requireFolder(prefix);
+  if (rule?.cold === true && !isReplica(stored)) requireColdPlacement(stored);
   const bucket = rule === undefined ? stored : { ...stored, checkpointRules: changedRules(stored, { put: rule }) };
   const folders = prefix.split('/').slice(0, -1);
   const patterns =
@@ -139,7 +141,12 @@ async function list(
       if (isContinued && number > start.number) continue;
       if (checkpoint.missingFiles === checkpoint.fileCount && checkpoint !== run?.checkpoints[0]) continue;
       if (page.checkpoints.length === perPage.rows) return { ...page, next: `${folder}${number}` };
-      page.checkpoints.push({ ...durability.describe(checkpoint), isDue: keptBecause === undefined, keptBecause });
+      const verdict = {
+        isDue: keptBecause === undefined,
+        keptBecause,
+        ...(run?.cold.has(checkpoint) && { isCold: true }),
+      };
+      page.checkpoints.push({ ...durability.describe(checkpoint), ...verdict });
     }
     effort += reader.effort;
     entries += run?.info.uncommitted.entries.length ?? 0;

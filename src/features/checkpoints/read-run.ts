@@ -2,6 +2,7 @@
 
 import { cmd } from '../../base/shell.ts';
 import type { RunInfo } from '../../contracts/checkpoints/contract.ts';
+import { chooseCold } from './cold.ts';
 import type { Durability } from './describe.ts';
 import { type Judgment, judgeRun, type Retention, retentionOf } from './judge.ts';
 import { findLatest } from './latest.ts';
@@ -14,6 +15,8 @@ export type Run = Judgment & {
   /** The commits and the checkpoints begin with the newest. */
   readonly commits: readonly Commit[];
   readonly checkpoints: readonly Checkpoint[];
+  /** The checkpoints that the rules send, or have sent, to the cold placement. */
+  readonly cold: ReadonlySet<Checkpoint>;
   readonly outside: Outside;
 };
 
@@ -47,5 +50,6 @@ export async function readRun(run: RunReader, { describe, countSites }: Durabili
   };
   const explained =
     keep === retention.keep ? verdicts : verdicts.map((each) => ({ ...each, keptBecause: 'unreadable' as const }));
-  return { info, retention, commits, checkpoints, outside, verdicts: explained, successors };
+  const cold = new Set(retention.cold ? chooseCold(run, explained, info.latest) : []);
+  return { info, retention, commits, checkpoints, cold, outside, verdicts: explained, successors };
 }

@@ -22,6 +22,7 @@ import { keepTag } from '../../contracts/checkpoints/contract.ts';
 import { isFolderMarker } from '../../contracts/checkpoints/folder-marker.ts';
 import { isLastFile, rankOf } from '../../contracts/checkpoints/last-files/names.ts';
 import { findCurrent } from '../../store/catalog/find-version.ts';
+import { minColdBytes } from '../../store/catalog/lifecycle/rules.ts';
 import { withoutParts } from '../../store/catalog/listing.ts';
 import { protectionOf } from '../../store/catalog/object-lock.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
@@ -47,6 +48,11 @@ export type Commit = CommitObject & { readonly header: Header | undefined; reado
 type Comparison = {
   /** Changes whenever the commit or anything in the checkpoint's folder does. */
   readonly fingerprint: string;
+  /**
+   * These change when a client writes, tags or locks a committed file, or any file in the folder. Grace periods use
+   * them, because the fingerprint also changes when the store moves a file to another placement.
+   */
+  readonly writes: { readonly committed: string; readonly all: string };
   /** Names the first committed file that is missing or different. It is undefined if the checkpoint is intact. */
   readonly change: string | undefined;
   readonly missingFiles: number;
@@ -57,6 +63,8 @@ type Comparison = {
   /** A file that has the tag `copyset-keep`, if there is one. */
   readonly taggedKey: string | undefined;
   readonly isLocked: boolean;
+  /** Whether a matching file could still be sent to the cold placement. */
+  readonly hasHotFiles: boolean;
   /** Whether the folder contains commits of its own. */
   readonly hasRun: boolean;
   /** The files in the folder that the commit does not describe. `first` has only a few. */
@@ -71,6 +79,10 @@ export type Checkpoint = Header &
 
 export function isKept({ hasMark, taggedKey }: Pick<Checkpoint, 'hasMark' | 'taggedKey'>): boolean {
   return hasMark || taggedKey !== undefined;
+}
+
+export function mayBecomeCold({ record }: File): boolean {
+  return record.isCold !== true && record.bytes >= minColdBytes;
 }
 
 /** A committed file and the current object of that name. One of the two may be missing. */
@@ -272,15 +284,17 @@ class Tally {
   readonly #run: RunReader;
   readonly #nowMs: number;
   readonly #hash = startHash('sha256');
+  readonly #writes = { committed: startHash('sha256'), all: startHash('sha256') };
   readonly #others = { files: 0, bytes: 0, first: [] as OtherFile[] };
-  readonly #result: Mutable<Omit<Comparison, 'fingerprint' | 'others'>>;
+  readonly #result: Mutable<Omit<Comparison, 'fingerprint' | 'writes' | 'others'>>;
   #count = 0;
 
   constructor(run: RunReader, { id, revision }: CommitObject) {
     this.#run = run;
     this.#nowMs = run.context.stamps.passedMs();
     this.#hash.update(`${id} ${revision}`);
-    const marks = { taggedKey: undefined, isLocked: false, hasRun: false };
+    for (const hash of Object.values(this.#writes)) hash.update(id);
+    const marks = { taggedKey: undefined, isLocked: false, hasHotFiles: false, hasRun: false };
     this.#result = { ...marks, revision, change: undefined, firstKey: undefined, missingFiles: 0 };
   }
 
@@ -300,11 +314,18 @@ class Tally {
     const result = this.#result;
     if (listed !== undefined && !isMatch)
       result.change ??= `${printable(listed.name)} ${file ? 'differs from the committed file' : 'is missing'}`;
-    if (file === undefined) result.missingFiles++;
-    else this.addFile(file);
-    if (file === undefined || isFolderMarker(file.record)) return;
-    const { key, bytes, modifiedAtMs } = file.record;
+    if (file === undefined) {
+      result.missingFiles++;
+      return;
+    }
+    this.addFile(file);
+    const { key, bytes, modifiedAtMs, stamp, site, tags, lock } = file.record;
+    const write = JSON.stringify([key, stamp, site, tags, lock]);
+    this.#writes.all.update(write);
+    if (isFolderMarker(file.record)) return;
     if (isMatch) {
+      this.#writes.committed.update(write);
+      result.hasHotFiles ||= mayBecomeCold(file);
       result.revision = Math.max(result.revision, file.revision);
       const { firstKey = key } = result;
       result.firstKey = isLastFile(key) && (!isLastFile(firstKey) || rankOf(key) > rankOf(firstKey)) ? key : firstKey;
@@ -316,6 +337,7 @@ class Tally {
   }
 
   end(): Comparison {
-    return { ...this.#result, others: this.#others, fingerprint: this.#hash.digest('hex') };
+    const writes = { committed: this.#writes.committed.digest('hex'), all: this.#writes.all.digest('hex') };
+    return { ...this.#result, writes, others: this.#others, fingerprint: this.#hash.digest('hex') };
   }
 }

@@ -21,7 +21,18 @@ export const checkpointRule = defineCommand({
   name: 'checkpoint rule',
   text: 'say how many checkpoints some runs keep; without --yes, only show what the rule would delete',
   arguments: [{ name: 'pattern', text: "the runs, such as 's3://runs/*/'; s3://BUCKET alone lists its rules" }],
-  options: ['keep', 'every', 'ruleSites', 'graceMs', 'allowSmaller', 'off', 'yes', 'force', ...endpointOptionNames],
+  options: [
+    'keep',
+    'every',
+    'ruleSites',
+    'graceMs',
+    'allowSmaller',
+    'ruleCold',
+    'off',
+    'yes',
+    'force',
+    ...endpointOptionNames,
+  ],
   question: () => 'Turn this rule on?',
   previews: () => true,
   run: async (call, context) => {
@@ -29,12 +40,14 @@ export const checkpointRule = defineCommand({
     const pattern = prefixBelow(key);
     const { keep, every, ruleSites: sites, graceMs, off, yes, force } = call.options;
     const allowsSmaller = call.options.allowSmaller || undefined;
-    const isChange = off || graceMs !== defaultGraceMs || (keep ?? every ?? sites ?? allowsSmaller) !== undefined;
+    const cold = call.options.ruleCold || undefined;
+    const isChange =
+      off || graceMs !== defaultGraceMs || (keep ?? every ?? sites ?? allowsSmaller ?? cold) !== undefined;
     using client = await connectS3(call, context, 1);
     const session = { ...context, client, bucket, force };
     if (pattern === '' && !isChange) await listRules(session);
     else if (off) await removeRule(session, pattern);
-    else await putRule(session, { pattern, keep, every, sites, graceMs, allowsSmaller }, { yes });
+    else await putRule(session, { pattern, keep, every, sites, graceMs, allowsSmaller, cold }, { yes });
     return exitCodes.ok;
   },
 });
@@ -46,6 +59,7 @@ const columns: readonly Column<CheckpointRule & { readonly url: string }>[] = [
   { head: 'SITES', cell: ({ sites }) => String(sites ?? 'default'), right: true },
   { head: 'GRACE', cell: ({ graceMs = defaultGraceMs }) => printDuration(graceMs), right: true },
   { head: 'SMALLER', cell: ({ allowsSmaller }) => (allowsSmaller ? 'allowed' : 'refused') },
+  { head: 'COLD', cell: ({ cold }) => (cold ? 'all but the newest' : '-') },
 ];
 
 async function listRules({ client, bucket, output }: Session): Promise<void> {
@@ -77,7 +91,7 @@ async function putRule(session: Session, rule: CheckpointRule, { yes }: { readon
   const prefix = rule.pattern.includes('*')
     ? parentFolder(rule.pattern.slice(0, rule.pattern.indexOf('*') + 1))
     : rule.pattern;
-  const { found, due, dueBytes } = await printCheckpoints(client, { bucket, prefix, rule }, output);
+  const { found, due, dueBytes, cold } = await printCheckpoints(client, { bucket, prefix, rule }, output);
   const warnings = await siteWarnings(session, rule);
   if (found === 0) warnings.push('these runs have no commits yet, and a rule deletes only committed checkpoints');
   for (const warning of warnings) output.note(`warning: ${warning}`);
@@ -86,13 +100,16 @@ async function putRule(session: Session, rule: CheckpointRule, { yes }: { readon
     const risk = `this rule replaces one with ${lost.join(' ')}, and may delete checkpoints which that one keeps`;
     throw new CopysetError('precondition_failed', `${risk}. Repeat those options, or give them up with --force`);
   }
-  const effect = `Due for deletion: ${due} of ${counted(found, 'checkpoint')}, ${printBytes(dueBytes)}.`;
+  const moves = rule.cold ? ` For the cold placement: ${counted(cold, 'checkpoint')}.` : '';
+  const effect = `Due for deletion: ${due} of ${counted(found, 'checkpoint')}, ${printBytes(dueBytes)}.${moves}`;
   if (!yes && !(await confirm(effect))) {
     output.note(`${effect} Nothing was changed; --yes turns the rule on.`);
     return;
   }
   await client.changeCheckpointRules(bucket, { put: rule });
-  output.note(`The rule is on. ${rule.keep === undefined ? 'It has no --keep, so it deletes nothing.' : effect}`);
+  output.note(
+    `The rule is on. ${rule.keep === undefined ? `It has no --keep, so it deletes nothing.${moves}` : effect}`,
+  );
 }
 
 /** Returns the protections of the replaced rule that are lost, as when the user types only the option to change. */
@@ -107,11 +124,14 @@ function lostOptions(rules: readonly CheckpointRule[], rule: CheckpointRule): st
   return lost;
 }
 
-async function siteWarnings({ client, bucket }: Session, { sites, keep }: CheckpointRule): Promise<string[]> {
-  if (sites === undefined || keep === undefined) return [];
+async function siteWarnings({ client, bucket }: Session, { sites, keep, cold }: CheckpointRule): Promise<string[]> {
+  if (sites === undefined || (keep ?? cold) === undefined) return [];
   try {
     const count = await client.countSites(bucket);
-    return count < sites ? [`bucket ${bucket} is in only ${counted(count, 'site')}, so the rule deletes nothing`] : [];
+    const effect = cold ? 'deletes and moves' : 'deletes';
+    return count < sites
+      ? [`bucket ${bucket} is in only ${counted(count, 'site')}, so the rule ${effect} nothing`]
+      : [];
   } catch (error) {
     // A key that may list only its own prefix cannot count the sites.
     if (isDenied(error)) return [];

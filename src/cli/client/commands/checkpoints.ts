@@ -76,7 +76,11 @@ const columns: readonly Column<ListedCheckpoint>[] = [
   { head: 'STATE', cell: ({ state }) => state },
   { head: 'SIZE', cell: ({ bytes }) => printBytes(bytes), right: true },
   { head: 'DURABLE IN', cell: ({ durableIn }) => durableIn.join(', ') || 'this site' },
-  { head: 'RULE', cell: ({ keptBecause }) => (keptBecause ? `keep: ${keepReasons[keptBecause]}` : 'delete') },
+  {
+    head: 'RULE',
+    cell: ({ keptBecause, isCold }) =>
+      keptBecause ? `keep${isCold ? ' cold' : ''}: ${keepReasons[keptBecause]}` : 'delete',
+  },
 ];
 
 const dataColumn: Column<ListedCheckpoint> = {
@@ -118,7 +122,7 @@ export async function* listRuns(client: S3Client, { bucket, ...query }: RunQuery
 
 /** Prints the listing run by run, and returns its totals. The preview of a rule asks the home, which will apply it. */
 export async function printCheckpoints(client: S3Client, query: RunQuery, output: Output) {
-  const totals = { runs: 0, found: 0, due: 0, dueBytes: 0, problems: 0 };
+  const totals = { runs: 0, found: 0, due: 0, dueBytes: 0, cold: 0, problems: 0 };
   for await (const { run, checkpoints } of listRuns(client, query, { atHome: query.rule !== undefined })) {
     if (checkpoints.length > 0) output.rows(checkpoints, columnsFor(checkpoints));
     output.value(run, () => describeRun(run));
@@ -127,6 +131,7 @@ export async function printCheckpoints(client: S3Client, query: RunQuery, output
     totals.found += checkpoints.length;
     totals.due += due.length;
     totals.dueBytes += due.reduce((sum, { bytes }) => sum + bytes, 0);
+    totals.cold += checkpoints.filter(({ isCold }) => isCold).length;
     totals.problems += Number(run.problem !== undefined);
   }
   return totals;

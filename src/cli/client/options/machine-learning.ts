@@ -46,6 +46,10 @@ export const machineLearningOptions = inTopic('Machine learning', {
     flag: 'sites',
   },
   graceMs: option(duration(0, 30 * dayMs), defaultGraceMs, 'how long a superseded checkpoint stays for its readers'),
+  ruleCold: {
+    ...option(switchValue, false, "send the checkpoints that stay, except the newest, to the bucket's cold placement"),
+    flag: 'cold',
+  },
   off: option(switchValue, false, 'remove the rule; other rules still apply'),
   keepOff: { ...option(switchValue, false, 'remove the mark of the checkpoint'), flag: 'off' },
   expiresMs: optional(
