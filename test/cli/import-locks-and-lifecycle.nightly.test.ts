@@ -149,14 +149,19 @@ describeClient('MinIO', programs, ({ bin, client }) => {
       `<LifecycleConfiguration>${elements.join('')}</LifecycleConfiguration>`,
     );
     const reason =
-      'Copyset has no such actions: Transition to COLD in rule both, Transition to COLD in rule moves, ' +
-      'NoncurrentVersionTransition to COLD in rule old, ExpiredObjectAllVersions in rule all, ' +
+      'Copyset has no such actions: ExpiredObjectAllVersions in rule all, ' +
       'NoncurrentVersionExpiration that keeps more than 100 versions in rule many, ' +
       'DelMarkerExpiration in rule markers';
-    const leftOut = { setting: 'lifecycle actions', result: 'not copied', reason };
+    const moves =
+      'Transition to COLD in rule both, Transition to COLD in rule moves, NoncurrentVersionTransition to COLD in ' +
+      'rule old: the bucket has no cold placement';
+    const leftOut = [
+      { setting: 'lifecycle transitions', result: 'not copied', reason: expect.stringContaining(moves) },
+      { setting: 'lifecycle actions', result: 'not copied', reason },
+    ];
     expect((await box.run(...importOf('aging'))).last.settings).toEqual([
       { setting: 'lifecycle rules', result: 'copied' },
-      leftOut,
+      ...leftOut,
     ]);
     const stored = (await box.client.getBucketSetting('aging', 'lifecycle')) ?? '';
     expect([...stored.matchAll(/<Prefix>(.*?)<.*?<(\w*Days)>(\d+)/g)].map((found) => found.slice(1))).toEqual([
@@ -164,7 +169,7 @@ describeClient('MinIO', programs, ({ bin, client }) => {
       [' old&amp;/', 'NoncurrentDays', '7'],
       [' all&amp;/', 'Days', '5'],
     ]);
-    expect((await box.run(...importOf('aging'))).last.settings).toEqual([leftOut]);
+    expect((await box.run(...importOf('aging'))).last.settings).toEqual(leftOut);
 
     const original = await minio.getBucketSetting('aging', 'lifecycle');
     await box.run('export', 's3://aging', 's3://aging', '--overwrite', ...endsOf('to'));

@@ -4,13 +4,14 @@ import { join } from 'node:path';
 import { utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { isCopysetError } from '../../../base/errors.ts';
+import { cmd } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { S3BucketSetting, S3Client } from '../../../clients/s3/client.ts';
 import { childrenOf, findText, parseXml, type XmlNode } from '../../../clients/s3/wire/xml.ts';
 import { isDenied, unlessDenied } from '../../../clients/transfer/denied.ts';
-import { expiryRules } from './expiry-rules.ts';
 import type { ImportRecord } from './import-record.ts';
+import { acceptedRules } from './lifecycle-rules.ts';
 import { fromMinioPolicy } from './minio-policy.ts';
 
 export type SettingResult = {
@@ -133,11 +134,39 @@ function describeDefault(document: string | undefined): string {
   return period === undefined ? 'it is off now' : `${period.mode.toLowerCase()} for ${counted(period.days, 'day')}`;
 }
 
+/**
+ * The S3 API does not say whether a bucket has a cold placement, so an import first offers the rules with their
+ * transitions. An export adds none, because the classes of another service have other names and prices.
+ */
 async function copyLifecycle(copy: SettingsCopy, whyNot?: string): Promise<readonly SettingResult[]> {
-  const { leftOut } = expiryRules(await readSetting(copy.from, 'lifecycle'));
-  const reason = `Copyset has no such actions: ${leftOut.join(', ')}`;
-  const actions: SettingResult = { setting: 'lifecycle actions', result: 'not copied', reason };
-  return [(await copySetting(copy, 'lifecycle', whyNot)) ?? [], leftOut.length === 0 ? [] : actions].flat();
+  const original = await readSetting(copy.from, 'lifecycle');
+  const { document, leftOut, transitions } = acceptedRules(original, { withTransitions: true });
+  const notCopied = (setting: string, reason: string): SettingResult => ({ setting, result: 'not copied', reason });
+  const actions =
+    leftOut.length === 0 ? [] : [notCopied('lifecycle actions', `Copyset has no such actions: ${leftOut.join(', ')}`)];
+  if (transitions.length > 0 && (await mayOfferTransitions(copy))) {
+    try {
+      return [(await putSetting(copy, 'lifecycle', document, whyNot)) ?? [], actions].flat();
+    } catch (error) {
+      if (!isCopysetError(error, 'unsupported', 'request.invalid')) throw error;
+    }
+  }
+  const rules = await copySetting(copy, 'lifecycle', whyNot);
+  const reason = `${transitions.join(', ')}: ${adviceOnTransitions(copy)}`;
+  return [rules ?? [], transitions.length === 0 ? [] : notCopied('lifecycle transitions', reason), actions].flat();
+}
+
+async function mayOfferTransitions({ to, isExport, dryRun }: SettingsCopy): Promise<boolean> {
+  if (!isExport && !dryRun) return true;
+  return acceptedRules(await readSetting(to, 'lifecycle'), { withTransitions: true }).transitions.length > 0;
+}
+
+function adviceOnTransitions({ to, isExport, dryRun }: SettingsCopy): string {
+  if (isExport) return 'an export adds no transitions; set them in the target, with one of its storage classes';
+  const command = cmd`copyset bucket placement ${to.bucket} hdd --erasure 4+2 --cold`;
+  return dryRun
+    ? `they are copied only if the bucket has a cold placement, which a command such as ${command} adds`
+    : `the bucket has no cold placement. Add one, for example with ${command}, and import again`;
 }
 
 /** Reads the part of a setting that is copied. Object lock without a default retention counts as no setting. */
@@ -175,12 +204,30 @@ export function deniedResults(settings: readonly string[]): readonly SettingResu
 
 /** With a `whyNot`, the setting can only be removed. */
 async function copySetting(copy: SettingsCopy, name: CopiedName, whyNot?: string): Promise<SettingResult | undefined> {
+  const original = await (name === 'policy' ? readPolicy(copy) : readCopied(copy.from, name));
+  const wanted =
+    name === 'lifecycle'
+      ? acceptedRules(original, { withTransitions: false }).document
+      : renameBucketIn(original, copy);
+  try {
+    return await putSetting(copy, name, wanted, whyNot);
+  } catch (error) {
+    if (!isCopysetError(error, 'unsupported', 'request.invalid')) throw error;
+    const path = await saveDocument(copy, `not-copied-${name}.${name === 'policy' ? 'json' : 'xml'}`, wanted ?? '');
+    return { setting: copied[name], result: 'not copied', reason: `${error.message}; the document is in ${path}` };
+  }
+}
+
+/** Rejects if the target refuses the document. */
+async function putSetting(
+  copy: SettingsCopy,
+  name: CopiedName,
+  wanted: string | undefined,
+  whyNot?: string,
+): Promise<SettingResult | undefined> {
   const { to, overwrite, dryRun } = copy;
   const setting = copied[name];
-  const original = await (name === 'policy' ? readPolicy(copy) : readCopied(copy.from, name));
-  const wanted = name === 'lifecycle' ? expiryRules(original).document : renameBucketIn(original, copy);
   const present = await readCopied(to, name);
-  const file = `${name}.${name === 'policy' ? 'json' : 'xml'}`;
   const isAsLeft = copy.record.isAsLeft(name, canonical(present));
   if (canonical(wanted) === canonical(present)) {
     if (!isAsLeft) copy.record.set(name, canonical(present));
@@ -196,22 +243,16 @@ async function copySetting(copy: SettingsCopy, name: CopiedName, whyNot?: string
     ...(name === 'object-lock' && { reason: describeDefault(wanted) }),
   };
   if (dryRun) return done;
-  try {
-    if (name === 'policy' && wanted !== undefined) await copyRestriction(copy);
-    await to.client.putBucketSetting(
-      to.bucket,
-      name,
-      wanted ?? (name === 'object-lock' ? lockWithoutDefault : undefined),
-    );
-    // The target may return the document in another form, for example with ids for its rules.
-    const stored = await readCopied(to, name);
-    await remember(copy, name, canonical(stored));
-    return canonical(stored) === canonical(present) ? undefined : done;
-  } catch (error) {
-    if (!isCopysetError(error, 'unsupported', 'request.invalid')) throw error;
-    const path = await saveDocument(copy, `not-copied-${file}`, wanted ?? '');
-    return { setting, result: 'not copied', reason: `${error.message}; the document is in ${path}` };
-  }
+  if (name === 'policy' && wanted !== undefined) await copyRestriction(copy);
+  await to.client.putBucketSetting(
+    to.bucket,
+    name,
+    wanted ?? (name === 'object-lock' ? lockWithoutDefault : undefined),
+  );
+  // The target may return the document in another form, for example with ids for its rules.
+  const stored = await readCopied(to, name);
+  await remember(copy, name, canonical(stored));
+  return canonical(stored) === canonical(present) ? undefined : done;
 }
 
 /** A policy that grants access to everybody does not do so at a source with RestrictPublicBuckets. */
