@@ -82,6 +82,8 @@ export type S3Encryption = Pick<S3ObjectInfo, 'encryption' | 'kmsKeyId'>;
 export type S3NewObject = S3Encryption & {
   readonly headers?: S3ObjectHeaders;
   readonly tags?: S3Tags;
+  /** Asks for the storage class `STANDARD_IA`. Copyset ignores that in a bucket without a cold placement. */
+  readonly isCold?: boolean | undefined;
   /** A `put` of a stream with a lock should have `md5` or `checksum`, which saves a second read. */
   readonly lock?: VersionLock | undefined;
 };
@@ -132,6 +134,8 @@ export type S3ObjectInfo = WithChecksum & {
   readonly encryption?: string | undefined;
   /** The key of the encryption `aws:kms`. */
   readonly kmsKeyId?: string | undefined;
+  /** Set if the storage class is `STANDARD_IA`. */
+  readonly isCold?: true;
   /** Set if the response has a version id, which means that the bucket has or has had versioning. */
   readonly hasVersionId?: true;
   /** In a replicated bucket of Copyset: the sites that are known to have the version, and the number of all sites. */
@@ -155,6 +159,8 @@ export type S3ListedObject = {
   readonly bytes: number;
   readonly etag: string;
   readonly modifiedAtMs: number;
+  /** Set if the storage class is `STANDARD_IA`. Listings of versions leave it out. */
+  readonly isCold?: true;
 };
 /** `versionId` is `null` for versions that were written without versioning. Delete markers have no size and no ETag. */
 export type S3ListedVersion = S3ListedObject & { readonly versionId: string; readonly isDeleteMarker: boolean };

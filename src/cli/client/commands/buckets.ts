@@ -12,6 +12,7 @@ import type {
   UsableSpace,
 } from '../../../contracts/admin/contract.ts';
 import { isRemovedWhole } from '../../../contracts/admin/fork-service.ts';
+import { coldClass } from '../../../contracts/s3/storage-class.ts';
 import { connectS3, endpointOptionNames } from '../../common/connect-s3.ts';
 import { followProgress } from '../../common/progress.ts';
 import { withHint } from '../../common/report-error.ts';
@@ -48,12 +49,25 @@ const bucketColumns: readonly Column<BucketStatus>[] = [
 
 /** Each of these columns is shown only if a bucket has a value for it. */
 const optionalColumns: readonly Column<BucketStatus>[] = [
+  { head: 'COLD COPIES', cell: ({ cold }) => cold?.erasure ?? String(cold?.copies ?? ''), right: true },
+  { head: 'COLD PLACEMENT', cell: ({ cold }) => cold?.placement ?? '' },
+  { head: 'ORDINARY', cell: (bucket) => printPart(bucket, ordinaryBytesOf(bucket)), right: true },
+  { head: 'COLD', cell: (bucket) => printPart(bucket, bucket.cold?.usedBytes), right: true },
+  { head: 'TO BE MOVED', cell: (bucket) => printPart(bucket, bucket.cold?.waitingBytes || undefined), right: true },
   { head: 'ENCRYPTION', cell: ({ encryption = '' }) => encryption.toUpperCase() },
   { head: 'OBJECT LOCK', cell: describeObjectLock },
   { head: 'HOME', cell: ({ sites = [] }) => sites[0] ?? '' },
   { head: 'REPLICATED TO', cell: ({ sites = [] }) => sites.slice(1).join(', ') },
   { head: 'ORIGIN', cell: describeOrigin },
 ];
+
+function ordinaryBytesOf({ usedBytes = 0, cold }: BucketStatus): number | undefined {
+  return cold?.usedBytes === undefined ? undefined : Math.max(0, usedBytes - cold.usedBytes);
+}
+
+function printPart({ sizeIs }: BucketStatus, partBytes: number | undefined): string {
+  return partBytes === undefined ? '' : sizePrefixes[sizeIs] + printBytes(partBytes);
+}
 
 function describeOrigin({ fork }: BucketStatus): string {
   if (fork === undefined) return '';
@@ -144,31 +158,49 @@ const bucketPlacement = defineCommand({
     { name: 'bucket', text: 'name of the bucket' },
     {
       name: 'rule',
-      text: 'copies by kind, such as hdfs=1 or nvme=2,s3=1 (others go elsewhere); one kind for a code; or any',
+      text:
+        'copies by kind, such as hdfs=1 or nvme=2,s3=1 (others go elsewhere); one kind for a code; any; ' +
+        'or none with --cold',
       optional: true,
     },
   ],
-  options: ['copies', 'erasure', 'force', 'dir', 'json'],
-  run: async ({ args: [name = '', placement], options: { dir, copies, erasure, force } }, context) => {
+  options: ['copies', 'erasure', 'cold', 'force', 'dir', 'json'],
+  run: async ({ args: [name = '', placement], options: { dir, copies, erasure, cold, force } }, context) => {
     const bucket = parseBucket(name);
     const service = context.connect(dir);
-    if ((placement ?? copies ?? erasure) !== undefined) {
+    if (placement === 'none' && !cold)
+      throw new CopysetError(
+        'request.invalid',
+        'only the cold placement can be removed: add --cold, or use the rule `any` to allow all kinds of volumes',
+      );
+    if (cold || (placement ?? copies ?? erasure) !== undefined) {
       const job = service.placeBucket({
         bucket,
         placement,
         erasure,
         ...(copies && { copies }),
+        ...(cold && { cold }),
         ...(force && { force }),
       });
-      return followProgress(withNotes(job, context.output), context);
+      const code = await followProgress(withNotes(job, context.output), context);
+      if (cold && code === exitCodes.ok && !context.output.lines) context.output.note(describeCold(bucket, placement));
+      return code;
     }
-    const found = (await service.listBuckets({ prefix: bucket, limit: 1 })).filter((each) => each.name === bucket);
-    if (found.length === 0)
+    const found = await findBucket(service, bucket, { withoutCounting: false });
+    if (found === undefined)
       throw new CopysetError('not_found', `bucket ${bucket} does not exist`, { details: { what: 'bucket', bucket } });
-    printBuckets(context.output, found);
+    printBuckets(context.output, [found]);
     return exitCodes.ok;
   },
 });
+
+function describeCold(bucket: string, placement: string | undefined): string {
+  if (placement === 'none') return `Bucket ${bucket} has no cold placement. All its objects are in the ordinary one.`;
+  return (
+    `Bucket ${bucket} has a cold placement. Lifecycle rules and uploads with the storage class ${coldClass} send ` +
+    'objects there, and so does `copyset checkpoint rule --cold`.'
+  );
+}
 
 const bucketQuota = defineCommand({
   name: 'bucket quota',
@@ -255,10 +287,12 @@ const bucketRm = defineCommand({
   },
 });
 
-async function findBucket(admin: BucketService, name: string): Promise<BucketStatus | undefined> {
-  return (await admin.listBuckets({ prefix: name, limit: 1, withoutCounting: true })).find(
-    (each) => each.name === name,
-  );
+async function findBucket(
+  admin: BucketService,
+  name: string,
+  { withoutCounting = true } = {},
+): Promise<BucketStatus | undefined> {
+  return (await admin.listBuckets({ prefix: name, limit: 1, withoutCounting })).find((each) => each.name === name);
 }
 
 /**

@@ -13,6 +13,8 @@ type Usage = {
   readonly where: string;
   readonly objects: number;
   readonly bytes: number;
+  /** The part of `bytes` that has the storage class `STANDARD_IA`, if there is any. */
+  readonly coldBytes?: number;
   /** The size of the objects' blocks, each counted once. Undefined unless the admin API of the store tells it. */
   readonly distinctBytes?: number;
   readonly isEstimate?: true;
@@ -24,6 +26,11 @@ type Usage = {
 const sizeColumns: readonly Column<Usage>[] = [
   { head: 'OBJECTS', cell: ({ objects }) => printCount(objects), right: true },
   { head: 'BYTES', cell: ({ bytes }) => printBytes(bytes), right: true },
+];
+
+const classColumns: readonly Column<Usage>[] = [
+  { head: 'ORDINARY', cell: ({ bytes, coldBytes = 0 }) => printBytes(bytes - coldBytes), right: true },
+  { head: 'COLD', cell: ({ coldBytes = 0 }) => printBytes(coldBytes), right: true },
 ];
 
 const sharingColumns: readonly Column<Usage>[] = [
@@ -69,7 +76,13 @@ export const du = defineCommand({
     const usages: Usage[] = [];
     for (const location of locations) usages.push(await measure(client, location, call, context));
     const hasSharing = usages.some(({ distinctBytes }) => distinctBytes !== undefined);
-    context.output.rows(usages, [...sizeColumns, ...(hasSharing ? sharingColumns : []), ...otherColumns]);
+    const hasCold = usages.some(({ coldBytes }) => coldBytes !== undefined);
+    context.output.rows(usages, [
+      ...sizeColumns,
+      ...(hasCold ? classColumns : []),
+      ...(hasSharing ? sharingColumns : []),
+      ...otherColumns,
+    ]);
     return exitCodes.ok;
   },
 });
@@ -77,15 +90,19 @@ export const du = defineCommand({
 type BucketPrefix = { readonly bucket: string; readonly key: string };
 
 async function usageOf(client: S3Client, location: BucketPrefix): Promise<Usage> {
-  let [objects, bytes] = [0, 0];
+  let [objects, bytes, coldBytes] = [0, 0, 0];
   for await (const page of client.list(location.bucket, { prefix: location.key })) {
     objects += page.objects.length;
-    for (const object of page.objects) bytes += object.bytes;
+    for (const object of page.objects) {
+      bytes += object.bytes;
+      if (object.isCold) coldBytes += object.bytes;
+    }
   }
   return {
     where: printS3Location(location),
     objects,
     bytes,
+    ...(coldBytes > 0 && { coldBytes }),
     ...(await uploadsOf(client, location).catch(unlessDenied)),
   };
 }

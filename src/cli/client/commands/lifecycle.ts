@@ -1,4 +1,4 @@
-/** Shows what lifecycle rules would delete, and prints their lines in `status`. */
+/** Shows what lifecycle rules would delete or move, and prints their lines in `status`. */
 
 import { CopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
@@ -29,7 +29,7 @@ type Total = Pick<LifecycleEffect, 'ruleId' | 'kind' | 'action'> & { count: numb
 
 export const lifecycleExplain = defineCommand({
   name: 'lifecycle explain',
-  text: 'show what lifecycle rules would delete, without deleting anything; --details lists every object',
+  text: 'show what lifecycle rules would delete or move, without changing anything; --details lists every object',
   arguments: [
     { name: 'bucket', text: 's3://BUCKET' },
     { name: 'file', text: "rules in the JSON of the AWS CLI, or in XML; by default the bucket's own", optional: true },
@@ -84,7 +84,11 @@ const verbs = {
 
 const totalColumns: readonly Column<Total>[] = [
   { head: 'RULE', cell: ({ ruleId }) => ruleId },
-  { head: 'EFFECT', cell: ({ action, kind }) => `${verbs[action]} ${subjects[kind]}` },
+  {
+    head: 'EFFECT',
+    cell: ({ action, kind }) =>
+      `${verbs[action]} ${subjects[kind]}${action === 'move' ? ' to the cold placement' : ''}`,
+  },
   { head: 'COUNT', cell: ({ count }) => printCount(count), right: true },
   { head: 'SIZE', cell: ({ bytes }) => printBytes(bytes), right: true },
 ];
@@ -124,15 +128,26 @@ export function describeLifecycle(buckets: readonly LifecycleStatus[], showsDeta
 }
 
 function describePass(status: LifecycleStatus, nowMs: number) {
-  const { bucket, state, upToDateAtMs = nowMs, expiredVersions, abortedUploads, protectedVersions } = status;
+  const {
+    bucket,
+    state,
+    upToDateAtMs = nowMs,
+    expiredVersions,
+    abortedUploads,
+    protectedVersions,
+    coldVersions,
+  } = status;
   if (state === 'waiting') return { isIdle: false, text: `${bucket}: waiting for the first pass` };
   const counts = [
     `${counted(status.scannedVersions, 'version')} checked`,
     `${printCount(expiredVersions)} expired (${printBytes(status.deletedBytes)} deleted)`,
+    ...(coldVersions > 0
+      ? [`${printCount(coldVersions)} sent to the cold placement (${printBytes(status.coldBytes)})`]
+      : []),
     ...(protectedVersions === 0 ? [] : [`${printCount(protectedVersions)} kept by object lock or a commit`]),
     ...(abortedUploads === 0 ? [] : [`${counted(abortedUploads, 'upload')} aborted`]),
   ];
   const when = state === 'running' ? 'a pass is running' : `last pass ${printDuration(nowMs - upToDateAtMs)} ago`;
-  const isIdle = state === 'done' && expiredVersions + abortedUploads + protectedVersions === 0;
+  const isIdle = state === 'done' && expiredVersions + abortedUploads + protectedVersions + coldVersions === 0;
   return { isIdle, text: `${bucket}: ${when}, ${counts.join(', ')}` };
 }

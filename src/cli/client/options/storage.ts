@@ -104,6 +104,11 @@ export const storageOptions = {
       oneOf('on', 'off'),
       'whether large objects get an MD5 ETag and a default checksum; `off` is faster, but some clients need `on`',
     ),
+    cold: option(
+      switchValue,
+      false,
+      'change the cold placement, as in `bucket placement runs hdd --erasure 4+2 --cold`; the rule `none` removes it',
+    ),
     expireDays: optional(integer(1, 36_500), 'set a lifecycle rule that deletes all objects after this many days'),
     readOnly: option(switchValue, false, 'freeze the fork, so that it never changes and checkpoints can name it'),
     withinMs: optional(duration(0, 36_500 * dayMs), 'also show what becomes due within this time'),

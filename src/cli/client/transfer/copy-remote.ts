@@ -13,11 +13,16 @@ export function encryptionOf({ encryption, kmsKeyId }: S3ObjectInfo): S3Encrypti
   return { encryption, kmsKeyId };
 }
 
+/** A copy that does not ask for the class of a cold source is written anew in the ordinary placement. */
+function storedLike(info: S3ObjectInfo) {
+  return { ...encryptionOf(info), isCold: info.isCold };
+}
+
 export async function copyWithinEndpoint(source: StoredObject, to: S3Path, context: TransferContext): Promise<Outcome> {
   const { client, pieces, onBytes } = context;
   const { bytes, etag } = source.info;
   try {
-    const copy = () => client.copy({ ...source.path, etag, bytes }, to, encryptionOf(source.info));
+    const copy = () => client.copy({ ...source.path, etag, bytes }, to, storedLike(source.info));
     const copied = await (bytes <= maxSmallBytes ? copy() : pieces.use(1, copy));
     onBytes(bytes);
     return { bytes, resumedBytes: 0, etag: copied };
@@ -37,7 +42,7 @@ export async function copyRanges({ path, info }: StoredObject, to: S3Path, conte
   const { client } = context;
   const ranges = (await partsOf(client, path, info)) ?? cutParts(info.bytes, rangeBytes);
   const tags = info.tagCount === 0 ? {} : await client.getTags(path);
-  const object = { headers: info.headers, tags, ...encryptionOf(info) };
+  const object = { headers: info.headers, tags, ...storedLike(info) };
   const upload = { ...to, uploadId: await client.createUpload(to, object) };
   try {
     const send: SendPart = async (number, range) => ({

@@ -4,6 +4,7 @@ import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { hourMs } from '../../../base/units.ts';
 import { percentDecode } from '../../../contracts/s3/sigv4/canonical.ts';
+import { isColdClass } from '../../../contracts/s3/storage-class.ts';
 import type { S3Bucket, S3BucketSetting, S3Client, S3ListedObject, S3ListPage, S3ListQuery } from '../client.ts';
 import type { RequestSender } from '../wire/request-sender.ts';
 import type { S3Response } from '../wire/response.ts';
@@ -164,5 +165,6 @@ function parseListedObject(node: XmlNode, text: TextReader): S3ListedObject {
     bytes: Number(textOf(node, 'Size')),
     etag: unquoted(findText(node, 'ETag')),
     modifiedAtMs: Date.parse(findText(node, 'LastModified') ?? '') || 0,
+    ...(isColdClass(findText(node, 'StorageClass')) && { isCold: true }),
   };
 }

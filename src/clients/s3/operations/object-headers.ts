@@ -5,6 +5,7 @@ import { isHeaderName, isHeaderValue } from '../../../base/net/header-syntax.ts'
 import { decodeWords, encodeWords } from '../../../contracts/s3/encoded-words.ts';
 import { uriEncode } from '../../../contracts/s3/sigv4/canonical.ts';
 import type { HeaderPair } from '../../../contracts/s3/sigv4/sign.ts';
+import { coldClass, isColdClass, storageClassHeader } from '../../../contracts/s3/storage-class.ts';
 import type { S3Condition, S3NewObject, S3ObjectHeaders, S3ObjectInfo } from '../client.ts';
 import type { ResponseHeaders } from '../wire/response.ts';
 
@@ -37,13 +38,14 @@ function headerPairs(headers: S3ObjectHeaders = {}): HeaderPair[] {
     .map(([name, text]) => [name, headerValue(name, text)]);
 }
 
-export function newObjectPairs({ headers, tags = {}, encryption, kmsKeyId, lock }: S3NewObject): HeaderPair[] {
+export function newObjectPairs({ headers, tags = {}, encryption, kmsKeyId, lock, isCold }: S3NewObject): HeaderPair[] {
   const encode = (text: string) => uriEncode(text, { keepSlash: false });
   const tagging = Object.entries(tags).map((pair) => pair.map(encode).join('='));
   const pairs = headerPairs(headers);
   if (tagging.length > 0) pairs.push(['x-amz-tagging', tagging.join('&')]);
   if (encryption !== undefined) pairs.push([encryptionHeader, encryption]);
   if (kmsKeyId !== undefined) pairs.push([kmsKeyHeader, kmsKeyId]);
+  if (isCold) pairs.push([storageClassHeader, coldClass]);
   if (lock?.hasLegalHold) pairs.push(['x-amz-object-lock-legal-hold', 'ON']);
   if (lock?.retention !== undefined) {
     const until = new Date(lock.retention.untilMs).toISOString();
@@ -81,6 +83,7 @@ export function objectInfo(response: ResponseHeaders): S3ObjectInfo {
     tagCount: Number(response.header('x-amz-tagging-count') ?? 0),
     ...(encryption !== undefined && { encryption }),
     ...(kmsKeyId !== undefined && { kmsKeyId }),
+    ...(isColdClass(response.header(storageClassHeader)) && { isCold: true as const }),
     ...(response.header('x-amz-version-id') !== undefined && { hasVersionId: true as const }),
     ...(durableIn !== undefined && { durableIn, siteCount: Number(response.header('x-copyset-site-count')) }),
   };

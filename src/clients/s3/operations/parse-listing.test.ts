@@ -43,6 +43,11 @@ test.each([
   expect([...listing.firstObjects.map(({ key }) => key), ...keysOf(listing)]).toEqual(keysOf(parseXml(page(content))));
 });
 
+test('cold objects need no parser either', () => {
+  const listing = parseListing(page(entry('a').replace('STANDARD', 'STANDARD_IA') + entry('b')));
+  expect(listing.firstObjects.map(({ isCold }) => isCold)).toEqual([true, undefined]);
+});
+
 test('a page that ends after an entry is refused', () => {
   expect(() => parseListing(utf8(`<ListBucketResult>${entry('a')}`))).toThrow('not valid XML');
 });

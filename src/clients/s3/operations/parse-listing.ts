@@ -4,6 +4,7 @@
  */
 import { isAscii } from 'node:buffer';
 import { asBuffer } from '../../../base/bytes.ts';
+import { coldClass } from '../../../contracts/s3/storage-class.ts';
 import type { S3ListedObject } from '../client.ts';
 import { parseXml, type XmlNode } from '../wire/xml.ts';
 
@@ -15,7 +16,7 @@ const partsOfEntry = [
   /<Contents><Key>([\w.~/*%+-]+)<\/Key><LastModified>([\w.:-]+)<\/LastModified>/,
   /<ETag>(?:&quot;|&#34;|")([\w-]+)(?:&quot;|&#34;|")<\/ETag>/,
   /(?:<ChecksumAlgorithm>\w+<\/ChecksumAlgorithm>)?(?:<ChecksumType>\w+<\/ChecksumType>)?<Size>(\d+)<\/Size>/,
-  /(?:<Owner><ID>\w*<\/ID><DisplayName>\w*<\/DisplayName><\/Owner>)?<StorageClass>\w+<\/StorageClass><\/Contents>/,
+  /(?:<Owner><ID>\w*<\/ID><DisplayName>\w*<\/DisplayName><\/Owner>)?<StorageClass>(\w+)<\/StorageClass><\/Contents>/,
 ];
 // Harmless pattern: It is tried at one position, and each repetition ends at a character that it cannot match.
 const usualEntry = new RegExp(partsOfEntry.map(({ source }) => source).join(''), 'y');
@@ -31,7 +32,8 @@ export function parseListing(bytes: Uint8Array): Listing {
   usualEntry.lastIndex = from;
   for (let found = usualEntry.exec(text); found !== null; found = usualEntry.exec(text)) {
     const modifiedAtMs = Date.parse(found[2] as string) || 0;
-    firstObjects.push({ key: found[1] as string, bytes: Number(found[4]), etag: found[3] as string, modifiedAtMs });
+    const object = { key: found[1] as string, bytes: Number(found[4]), etag: found[3] as string, modifiedAtMs };
+    firstObjects.push(found[5] === coldClass ? { ...object, isCold: true } : object);
     to = usualEntry.lastIndex;
   }
   if (firstObjects.length > 0 && !text.includes(standIn)) {
