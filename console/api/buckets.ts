@@ -39,6 +39,13 @@ export type LifecycleRule = {
     readonly NoncurrentDays?: number;
     readonly NewerNoncurrentVersions?: number;
   };
+  /** The store allows one transition of each kind. */
+  readonly Transitions?: readonly { readonly Days?: number; readonly Date?: string; readonly StorageClass: string }[];
+  readonly NoncurrentVersionTransitions?: readonly {
+    readonly NoncurrentDays: number;
+    readonly NewerNoncurrentVersions?: number;
+    readonly StorageClass: string;
+  }[];
   readonly AbortIncompleteMultipartUpload?: { readonly DaysAfterInitiation: number };
 };
 

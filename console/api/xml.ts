@@ -32,6 +32,8 @@ const arrayNames: Readonly<Record<string, string>> = {
   'CORSRule/AllowedOrigin': 'AllowedOrigins',
   'CORSRule/ExposeHeader': 'ExposeHeaders',
   'LifecycleConfiguration/Rule': 'Rules',
+  'Rule/NoncurrentVersionTransition': 'NoncurrentVersionTransitions',
+  'Rule/Transition': 'Transitions',
   'ServerSideEncryptionConfiguration/Rule': 'Rules',
 };
 

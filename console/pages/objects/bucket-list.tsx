@@ -21,7 +21,7 @@ import { Page, Section } from '../../ui/page.tsx';
 import { RedundancySelect, redundancyFlag, redundancyInput } from '../../ui/redundancy.tsx';
 import { Badge } from '../../ui/state.tsx';
 import { hrefOf } from './address.ts';
-import { approximate } from './bucket-size.ts';
+import { approximate, sizesByPlacement } from './bucket-size.ts';
 
 export function BucketList() {
   const [isCreating, setCreating] = useState(false);
@@ -89,19 +89,35 @@ function PlaceLink({ href, icon, text }: { readonly href: string; readonly icon:
   );
 }
 
+function Size({ status }: { readonly status: BucketStatus }) {
+  const { usedBytes = 0, quotaBytes, countedAtMs } = status;
+  const sizes = sizesByPlacement(status);
+  return (
+    <div title={countedAtMs === undefined ? undefined : `Counted at ${new Date(countedAtMs).toLocaleString()}`}>
+      {approximate(status, printBytes(usedBytes))}
+      {quotaBytes !== undefined && <Text span c="dimmed">{` of ${printBytes(quotaBytes)}`}</Text>}
+      {sizes && <Text size="xs" c="dimmed">{`${sizes.ordinary} ordinary, ${sizes.cold} cold`}</Text>}
+    </div>
+  );
+}
+
 const statusColumns: readonly Column<BucketStatus>[] = [
   { head: 'Objects', cell: (bucket) => approximate(bucket, printCount(bucket.objects ?? 0)), right: true },
   {
     head: 'Size',
-    cell: ({ usedBytes = 0, quotaBytes, sizeIs, countedAtMs }) => (
-      <span title={countedAtMs === undefined ? undefined : `Counted at ${new Date(countedAtMs).toLocaleString()}`}>
-        {approximate({ sizeIs }, printBytes(usedBytes))}
-        {quotaBytes !== undefined && <Text span c="dimmed">{` of ${printBytes(quotaBytes)}`}</Text>}
-      </span>
+    cell: (bucket) => <Size status={bucket} />,
+    right: true,
+  },
+  {
+    head: 'Copies',
+    cell: ({ copies, erasure, cold }) => (
+      <>
+        {erasure ?? copies}
+        {cold && <Text size="xs" c="dimmed">{`cold: ${cold.erasure ?? cold.copies}`}</Text>}
+      </>
     ),
     right: true,
   },
-  { head: 'Copies', cell: ({ copies, erasure }) => erasure ?? copies, right: true },
   {
     head: 'Sites',
     cell: ({ sites }) => (

@@ -3,6 +3,7 @@ import { Button, CloseButton, Group, Text, TextInput, Title } from '@mantine/cor
 import { useState } from 'react';
 import { sh, withFlags } from '../../../src/base/shell.ts';
 import { printBytes, printCount, printLine } from '../../../src/clients/terminal/print.ts';
+import { coldClass, isColdClass, storageClassHeader } from '../../../src/contracts/s3/storage-class.ts';
 import { getTags, type ObjectHead, type ObjectRef, putTags, type Tag } from '../../api/objects.ts';
 import { isDenied } from '../../api/request.ts';
 import { useS3 } from '../../api/s3.ts';
@@ -33,6 +34,7 @@ export function Details({ object, head }: { readonly object: ObjectRef; readonly
           Type: headers['content-type'],
           ETag: <Id>{etag.replaceAll('"', '')}</Id>,
           Version: headers['x-amz-version-id'] && <Id>{headers['x-amz-version-id']}</Id>,
+          'Storage class': isColdClass(headers[storageClassHeader]) ? `${coldClass} (cold)` : 'STANDARD',
           Encryption: { AES256: 'SSE-S3', 'aws:kms': 'SSE-KMS' }[headers['x-amz-server-side-encryption'] ?? ''],
           Locked: mode && `Until ${time(headers['x-amz-object-lock-retain-until-date'])} (${mode.toLowerCase()})`,
           'Legal hold': headers['x-amz-object-lock-legal-hold'] === 'ON' ? 'On' : undefined,

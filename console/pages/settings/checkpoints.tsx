@@ -47,12 +47,13 @@ export function CheckpointRules({ bucket }: BucketProps) {
   );
 }
 
-function describeRule({ pattern, keep, every, sites, graceMs = defaultGraceMs, allowsSmaller }: CheckpointRule) {
+function describeRule({ pattern, keep, every, sites, graceMs = defaultGraceMs, allowsSmaller, cold }: CheckpointRule) {
   const multiples = every === undefined ? '' : ` and the multiples of ${printCount(every)}`;
   const sentences = [
     keep === undefined
       ? 'The rule deletes nothing.'
       : `The rule keeps the newest ${keep}${multiples}, with a grace period of ${printDuration(graceMs)}.`,
+    cold && 'The checkpoints that stay, except the newest, go to the cold placement.',
     sites && `A checkpoint must be in ${counted(sites, 'site')}.`,
     allowsSmaller && 'A checkpoint may be smaller than the previous one.',
   ];

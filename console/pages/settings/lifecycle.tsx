@@ -4,8 +4,9 @@ import { useQuery } from '@tanstack/react-query';
 import { useState } from 'react';
 import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes, printLine } from '../../../src/clients/terminal/print.ts';
+import { coldClass as StorageClass } from '../../../src/contracts/s3/storage-class.ts';
 import { streamAdmin } from '../../api/admin.ts';
-import { type LifecycleRule, printDocument } from '../../api/buckets.ts';
+import { type LifecycleRule, printDocument, useBucket } from '../../api/buckets.ts';
 import { useCan } from '../../api/session.ts';
 import { ErrorNotice } from '../../ui/notice.tsx';
 import { sentence } from '../../ui/prose.tsx';
@@ -22,13 +23,13 @@ export function Lifecycle({ bucket }: BucketProps) {
       value={others.length === 0 ? null : { Rules: others }}
       {...{ bucket, onClose }}
     >
-      <Text>{title} will no longer be deleted by this rule.</Text>
+      <Text>{title} will no longer be deleted or moved by this rule.</Text>
     </DocumentDialog>
   );
   return (
     <Setting
       title="Lifecycle"
-      description="Deletes objects, old versions or unfinished uploads when they reach an age."
+      description="Deletes objects, old versions or unfinished uploads at an age, or moves them to the cold placement."
       label="Add rule"
       query={query}
       edit={mayChange && ((onClose) => <AddRule current={rules} {...{ bucket, onClose }} />)}
@@ -48,13 +49,19 @@ function describeRule(rule: LifecycleRule): { readonly title: string; readonly t
   ].filter(Boolean);
   const { Days, Date: date, ExpiredObjectDeleteMarker } = rule.Expiration ?? {};
   const { NoncurrentDays, NewerNoncurrentVersions: kept } = rule.NoncurrentVersionExpiration ?? {};
+  const [move, oldMove] = [rule.Transitions?.[0], rule.NoncurrentVersionTransitions?.[0]];
   const uploadDays = rule.AbortIncompleteMultipartUpload?.DaysAfterInitiation;
-  const after = (days: number | undefined) => (days === undefined ? '' : ` after ${counted(days, 'day')}`);
+  const after = (days: number | undefined) => (days ? ` after ${counted(days, 'day')}` : '');
+  const except = (count: number | undefined) => (count ? ` except the newest ${count}` : '');
+  const from = (day: string | undefined) => (day ? ` from ${day.slice(0, 10)} on` : '');
   const actions = [
+    move && `move them to the cold placement${after(move.Days)}${from(move.Date)}`,
+    oldMove &&
+      `move old versions to the cold placement${after(oldMove.NoncurrentDays)}` +
+        except(oldMove.NewerNoncurrentVersions),
     Days && `delete them${after(Days)}`,
-    date && `delete them from ${date.slice(0, 10)} on`,
-    (NoncurrentDays || kept) &&
-      `delete old versions${after(NoncurrentDays)}${kept ? ` except the newest ${kept}` : ''}`,
+    date && `delete them${from(date)}`,
+    (NoncurrentDays || kept) && `delete old versions${after(NoncurrentDays)}${except(kept)}`,
     ExpiredObjectDeleteMarker && 'remove delete markers that hide nothing',
     uploadDays && `abort unfinished uploads${after(uploadDays)}`,
   ].filter(Boolean);
@@ -64,12 +71,21 @@ function describeRule(rule: LifecycleRule): { readonly title: string; readonly t
   };
 }
 
-const ages = { objects: 'Delete objects', versions: 'Delete old versions', uploads: 'Abort uploads' } as const;
+const ages = {
+  objects: 'Delete objects',
+  versions: 'Delete old versions',
+  uploads: 'Abort uploads',
+  coldObjects: 'Make objects cold',
+  coldVersions: 'Make old versions cold',
+} as const;
 
 function AddRule({ bucket, current, onClose }: Editor<readonly LifecycleRule[]>) {
   const [ID] = useState(() => `rule-${crypto.randomUUID().slice(0, 8)}`);
   const [Prefix, setPrefix] = useState('');
-  const [days, setDays] = useState({ objects: '', versions: '', uploads: '' });
+  const [days, setDays] = useState({ objects: '', versions: '', uploads: '', coldObjects: '', coldVersions: '' });
+  // A user who may not see the placements gets the fields too, and the store explains a refusal.
+  const status = useBucket(bucket);
+  const mayMove = status === undefined || status.cold !== undefined;
   const rule: LifecycleRule = {
     ID,
     Status: 'Enabled',
@@ -79,15 +95,36 @@ function AddRule({ bucket, current, onClose }: Editor<readonly LifecycleRule[]>)
     ...(days.objects && { Expiration: { Days: Number(days.objects) } }),
     ...(days.versions && { NoncurrentVersionExpiration: { NoncurrentDays: Number(days.versions) } }),
     ...(days.uploads && { AbortIncompleteMultipartUpload: { DaysAfterInitiation: Number(days.uploads) } }),
+    ...(days.coldObjects && { Transitions: [{ Days: Number(days.coldObjects), StorageClass }] }),
+    ...(days.coldVersions && {
+      NoncurrentVersionTransitions: [{ NoncurrentDays: Number(days.coldVersions), StorageClass }],
+    }),
   };
   const deletesData = days.objects + days.versions !== '';
+  const movesData = days.coldObjects + days.coldVersions !== '';
+  const fields = (kinds: readonly (keyof typeof ages)[], minDays: number) => (
+    <Group grow gap="xs">
+      {kinds.map((kind) => (
+        <TextInput
+          key={kind}
+          label={ages[kind]}
+          description="after this many days"
+          placeholder="Never"
+          type="number"
+          min={minDays}
+          value={days[kind]}
+          onChange={(event) => setDays({ ...days, [kind]: event.currentTarget.value })}
+        />
+      ))}
+    </Group>
+  );
   return (
     <DocumentDialog
       title="Add a lifecycle rule"
       label="Add rule"
       name="lifecycle"
       value={{ Rules: [...current, rule] }}
-      isDisabled={!deletesData && days.uploads === ''}
+      isDisabled={!deletesData && !movesData && days.uploads === ''}
       confirmName={deletesData ? bucket : undefined}
       {...{ bucket, onClose }}
     >
@@ -98,21 +135,9 @@ function AddRule({ bucket, current, onClose }: Editor<readonly LifecycleRule[]>)
         onChange={(event) => setPrefix(event.currentTarget.value)}
         data-autofocus
       />
-      <Group grow gap="xs">
-        {(['objects', 'versions', 'uploads'] as const).map((kind) => (
-          <TextInput
-            key={kind}
-            label={ages[kind]}
-            description="after this many days"
-            placeholder="Never"
-            type="number"
-            min={1}
-            value={days[kind]}
-            onChange={(event) => setDays({ ...days, [kind]: event.currentTarget.value })}
-          />
-        ))}
-      </Group>
-      {deletesData && <DryRun bucket={bucket} rule={rule} />}
+      {fields(['objects', 'versions', 'uploads'], 1)}
+      {mayMove && fields(['coldObjects', 'coldVersions'], 0)}
+      {(deletesData || movesData) && <DryRun bucket={bucket} rule={rule} />}
     </DocumentDialog>
   );
 }
@@ -123,13 +148,17 @@ function DryRun({ bucket, rule }: BucketProps & { readonly rule: LifecycleRule }
   const { data, error, isFetching, refetch } = useQuery({
     queryKey: ['lifecycle dry run', bucket, configuration],
     queryFn: async ({ signal }) => {
-      const due = { count: 0, bytes: 0 };
+      const totals = { delete: { count: 0, bytes: 0 }, move: { count: 0, bytes: 0 } };
       for await (const effect of streamAdmin('explainLifecycle', { bucket, configuration }, signal)) {
         if (effect.kind === 'progress' || effect.action === 'keep') continue;
+        const due = totals[effect.action === 'move' ? 'move' : 'delete'];
         due.count += 1;
         due.bytes += effect.bytes;
       }
-      return due;
+      return Object.entries(totals)
+        .filter(([verb, { count }]) => verb === 'delete' || count > 0)
+        .map(([verb, { count, bytes }]) => `${verb} ${counted(count, 'item')} with ${printBytes(bytes)}`)
+        .join(', and ');
     },
     enabled: false,
   });
@@ -141,9 +170,7 @@ function DryRun({ bucket, rule }: BucketProps & { readonly rule: LifecycleRule }
           Dry run
         </Button>
         <Text role="status" c={data === undefined ? 'dimmed' : 'var(--text)'}>
-          {data === undefined
-            ? 'The rule also applies to existing objects.'
-            : `Today, this would delete ${counted(data.count, 'item')} with ${printBytes(data.bytes)}.`}
+          {data === undefined ? 'The rule also applies to existing objects.' : `Today, this would ${data}.`}
         </Text>
       </Group>
       <ErrorNotice error={error} />

@@ -1,10 +1,11 @@
 /** Which copies or fragments a bucket has, where they are, and how much it may hold. */
-import { Box, Group, NativeSelect, Text, TextInput } from '@mantine/core';
+import { Box, Checkbox, Group, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useState } from 'react';
-import { sh } from '../../../src/base/shell.ts';
+import { sh, withFlags } from '../../../src/base/shell.ts';
 import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
-import type { BucketStatus, JobProgress } from '../../../src/contracts/admin/contract.ts';
+import type { BucketStatus, ColdPlacement, JobProgress } from '../../../src/contracts/admin/contract.ts';
+import { coldClass } from '../../../src/contracts/s3/storage-class.ts';
 import { parseCode } from '../../../src/contracts/storage/erasure-code.ts';
 import { callAdmin, type FollowedJob, streamAdmin, useJob, useStatus } from '../../api/admin.ts';
 import { useCan } from '../../api/session.ts';
@@ -13,41 +14,64 @@ import { JobBar } from '../../ui/job-bar.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { describeRedundancy, RedundancySelect, redundancyFlag, redundancyInput } from '../../ui/redundancy.tsx';
 import { Meter } from '../../ui/state.tsx';
-import { approximate } from '../objects/bucket-size.ts';
+import { approximate, sizesByPlacement } from '../objects/bucket-size.ts';
 import { type Editor, Setting } from './setting.tsx';
 
+function describePlacement(placed: ColdPlacement, size: string | undefined): string {
+  const where = placed.placement === 'any' ? 'on any kind of volume' : `with the rule ${placed.placement}`;
+  return `${describeRedundancy(placed)} ${where}${size === undefined ? '' : `: ${size}`}`;
+}
+
 export function Placement({ status }: { readonly status: BucketStatus }) {
-  const { name: bucket, erasure, writeQuorum, placement } = status;
+  const { name: bucket, erasure, writeQuorum, cold } = status;
+  const sizes = sizesByPlacement(status);
   const job = useJob();
   const running = useStatus().data?.jobs.find((each) => each.kind === 'move' && each.bucket === bucket);
   const mayChange = useCan('admin:placeBucket', { bucket });
+  const edit = (isCold: boolean) =>
+    mayChange && ((onClose: () => void) => <EditPlacement current={status} {...{ bucket, isCold, job, onClose }} />);
   return (
-    <Setting
-      title="Copies"
-      description="Each copy or fragment is on another volume, and on another node or rack if there are enough."
-      edit={mayChange && ((onClose) => <EditPlacement current={status} {...{ bucket, job, onClose }} />)}
-    >
-      <div>
-        <Text>
-          {describeRedundancy(status)} {placement === 'any' ? 'on any kind of volume' : `with the rule ${placement}`}
-        </Text>
-        <Text c="dimmed">
-          {erasure === undefined
-            ? `A write is acknowledged when ${counted(writeQuorum, 'copy is', 'copies are')} durable.`
-            : `Any ${parseCode(erasure).data} fragments restore a block. No write is acknowledged without a spare one.`}
-        </Text>
-      </div>
-      <JobBar progress={job.progress ?? running} error={job.error} />
-    </Setting>
+    <>
+      <Setting
+        title="Copies"
+        description="Each copy or fragment is on another volume, and on another node or rack if there are enough."
+        edit={edit(false)}
+      >
+        <div>
+          <Text>{describePlacement(status, sizes?.ordinary)} </Text>
+          <Text c="dimmed">
+            {erasure === undefined
+              ? `A write is acknowledged when ${counted(writeQuorum, 'copy is', 'copies are')} durable.`
+              : `Any ${parseCode(erasure).data} fragments restore a block. ` +
+                'No write is acknowledged without a spare one.'}
+          </Text>
+        </div>
+        <JobBar progress={job.progress ?? running} error={job.error} />
+      </Setting>
+      <Setting
+        title="Cold placement"
+        description={`Holds the objects of the storage class ${coldClass}, usually on cheaper disks.`}
+        label={cold ? 'Change' : 'Add'}
+        edit={edit(true)}
+      >
+        <div>
+          <Text>{cold ? describePlacement(cold, sizes?.cold) : 'None'}</Text>
+          {sizes?.waiting && <Text c="dimmed">Still to be moved here: {sizes.waiting}</Text>}
+        </div>
+      </Setting>
+    </>
   );
 }
 
 function EditPlacement({
   bucket,
-  current,
+  current: status,
+  isCold,
   job,
   onClose,
-}: Editor<BucketStatus> & { readonly job: FollowedJob<JobProgress> }) {
+}: Editor<BucketStatus> & { readonly isCold: boolean; readonly job: FollowedJob<JobProgress> }) {
+  const current = (isCold ? status.cold : undefined) ?? status;
+  const [isRemoved, setRemoved] = useState(false);
   const [redundancy, setRedundancy] = useState(current.erasure ?? String(current.copies));
   const input = redundancyInput(redundancy);
   const { copies = current.copies } = input;
@@ -55,28 +79,43 @@ function EditPlacement({
   const [rule, setRule] = useState(current.placement);
   const kinds = [...new Set(useStatus().data?.volumes.map(({ kind }) => kind))];
   const available = kinds.length > 0 ? ` This store has: ${kinds.join(', ')}.` : '';
-  const placement = rule.trim() || 'any';
+  const placement = isRemoved ? 'none' : rule.trim() || 'any';
+  const change = { bucket, placement, ...(!isRemoved && input), ...(isCold && { cold: true }) };
+  const flags = [isRemoved ? '' : redundancyFlag(redundancy), isCold ? '--cold' : ''];
   // For a conversion, the server names what is lost.
-  const isFewer = current.erasure === undefined && copies < current.copies;
+  const isFewer = !isRemoved && current.erasure === undefined && copies < current.copies;
   return (
     <ActionDialog
-      title="Change the copies"
+      title={isCold ? 'Change the cold placement' : 'Change the copies'}
       label="Apply"
       confirmName={isFewer ? bucket : undefined}
-      command={sh`copyset bucket placement ${bucket} ${placement} ` + redundancyFlag(redundancy)}
-      run={({ force }) =>
-        job.start((signal) => streamAdmin('placeBucket', { bucket, placement, ...input, force }, signal))
-      }
+      command={withFlags(sh`copyset bucket placement ${bucket} ${placement}`, ...flags)}
+      run={({ force }) => job.start((signal) => streamAdmin('placeBucket', { ...change, force }, signal))}
       onClose={onClose}
     >
-      <Text>New objects follow at once. Existing objects are moved while they stay in use.</Text>
-      <RedundancySelect value={redundancy} onChange={setRedundancy} />
-      <TextInput
-        label="Placement rule"
-        description={`“any”, or ${ruleForm}.${available}`}
-        value={rule}
-        onChange={(event) => setRule(event.currentTarget.value)}
-      />
+      <Text>
+        {isCold
+          ? 'Lifecycle rules, checkpoint rules and uploads can send objects here. They stay in use while they move.'
+          : 'New objects follow at once. Existing objects are moved while they stay in use.'}
+      </Text>
+      {isCold && status.cold && (
+        <Checkbox
+          label="Remove the cold placement, and move its objects back"
+          checked={isRemoved}
+          onChange={(event) => setRemoved(event.currentTarget.checked)}
+        />
+      )}
+      {!isRemoved && (
+        <>
+          <RedundancySelect value={redundancy} onChange={setRedundancy} />
+          <TextInput
+            label="Placement rule"
+            description={`“any”, or ${ruleForm}.${available}`}
+            value={rule}
+            onChange={(event) => setRule(event.currentTarget.value)}
+          />
+        </>
+      )}
       {isFewer && (
         <Notice tone="warn">
           {copies === 1

@@ -80,10 +80,11 @@ function Provenance({ data = [], notes = {} }: CheckpointInfo) {
   );
 }
 
-function Retention({ isDue, isTagged, keptBecause }: ListedCheckpoint) {
+function Retention({ isDue, isTagged, isCold, keptBecause }: ListedCheckpoint) {
   if (isDue) return <Named detail="after the grace period">will be deleted</Named>;
-  if (isTagged) return <Named detail={keepReasons.tag}>always kept</Named>;
-  return <Named detail={keptBecause && keepReasons[keptBecause]}>kept</Named>;
+  const kept = isCold ? 'kept cold' : 'kept';
+  if (isTagged) return <Named detail={keepReasons.tag}>always {kept}</Named>;
+  return <Named detail={keptBecause && keepReasons[keptBecause]}>{kept}</Named>;
 }
 
 type RunsProps = Props & { readonly folder: string; readonly runs: readonly RunInfo[] };
