@@ -34,19 +34,13 @@ async function prepare(store: Store): Promise<void> {
 }
 
 /** Resolves with the seconds that the uploads took. Only the first bytes of each MiB differ between the objects. */
-async function upload(
-  store: Store,
-  prefix: string,
-  count: number,
-  bytes: number,
-  storageClass: string,
-): Promise<number> {
+async function upload(store: Store, prefix: 'cold/' | 'old/', count: number, bytes: number): Promise<number> {
   const content = randomBytes(bytes);
   const startMs = performance.now();
   await each(count, async (name) => {
     const body = Buffer.from(content);
     for (let at = 0; at < bytes; at += MiB) body.write(prefix + name, at);
-    const headers = [['x-amz-storage-class', storageClass]] as const;
+    const headers = [['x-amz-storage-class', prefix === 'cold/' ? 'STANDARD_IA' : 'STANDARD']] as const;
     const { status } = await store.client.ask({ method: 'PUT', target: `/runs/${prefix}${name}`, body, headers });
     if (status !== 200) throw new Error(`an upload got the status ${status}`);
   });
@@ -94,8 +88,8 @@ for (const bytes of [256 * KiB, 64 * MiB]) {
     await prepare(store);
     const count = Math.ceil(totalBytes / bytes);
     const rateOf = (seconds: number) => Math.round((count * bytes) / MiB / seconds);
-    const uploadRate = hasClient ? undefined : rateOf(await upload(store, 'cold/', count, bytes, 'STANDARD_IA'));
-    await upload(store, 'old/', count, bytes, 'STANDARD');
+    const uploadRate = hasClient ? undefined : rateOf(await upload(store, 'cold/', count, bytes));
+    await upload(store, 'old/', count, bytes);
     const before = hasClient ? await latencyDuring(store, wait(idleMs)) : undefined;
     const moving = (await startMove(store))();
     const during = hasClient ? await latencyDuring(store, moving) : undefined;

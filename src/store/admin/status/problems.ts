@@ -267,7 +267,7 @@ function unmetRule({ layouts, registry }: Storage, bucket: BucketRecord, classId
       (offer) =>
         `Bucket ${bucket.name} wants ${printRule([unmet])}, but there are too few such volumes. Other volumes store ` +
         `these copies until you add one with ${offer(sh`copyset volume add PATH --kind ${unmet.kind}`)}, or change ` +
-        `\`copyset bucket placement${classId === classOf(bucket) ? '' : ' --cold'}\`.`,
+        (classId === classOf(bucket) ? '`copyset bucket placement`.' : '`copyset bucket placement --cold`.'),
     ),
   ];
 }
