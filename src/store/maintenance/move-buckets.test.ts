@@ -55,7 +55,7 @@ async function start(sizes: Record<string, number>, options: Partial<MemoryStora
     const versions = await collectRecords(kv, versionCodec, allVersions);
     return versions.flatMap((version) => (version.classId === classId ? [] : version.key)).sort();
   };
-  return { hooks, runner, leftAfter };
+  return { hooks, runner, leftAfter, context };
 }
 
 test('a block that is larger than the largest reservation of memory is converted', async () => {
@@ -82,4 +82,14 @@ test('an object that keeps failing is reported beside a longer move, and holds u
   hooks.onPut = async () => {};
   slow.resolve();
   expect([await leftAfter(2), runner.failing()]).toEqual([[], []]);
+});
+
+test('a move rests after each block only while a client holds memory', async () => {
+  const leftAfterAMinute = async (isBusy: boolean) => {
+    const { hooks, leftAfter, context } = await start({ 'models/large': 100 * 256 * KiB });
+    hooks.onPut = () => context.clock.sleep(300);
+    using _request = isBusy ? await context.memory.acquire(1, {}) : undefined;
+    return await leftAfter(1);
+  };
+  expect([await leftAfterAMinute(false), await leftAfterAMinute(true)]).toEqual([[], ['models/large']]);
 });

@@ -8,11 +8,10 @@ import { dayMs } from '../../base/units.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { allMoves, type MoveRecord, readFirstMoves } from '../catalog/records/move.ts';
 import { restWhileEmpty, type Stored } from '../catalog/stored.ts';
+import type { MoveBlock } from '../object/copies.ts';
 import { type MoveProgress, type MoveResult, moveObjects } from '../object/move-objects.ts';
-import { Pacer } from '../replica/core/pacing.ts';
-import { type Storage, usersAreServed } from '../startup/storage.ts';
+import type { Storage } from '../startup/storage.ts';
 import { whyMoveMustWait } from './move-gate.ts';
-import { pace } from './repair-throttle.ts';
 
 /** The delay before retrying objects that could not be moved, for example because a volume was full. */
 const retryMs = 5_000;
@@ -22,6 +21,9 @@ const retryMs = 5_000;
  */
 const fullTimeoutMs = 90_000;
 const minuteMs = 60_000;
+/** No data is at risk while a move lasts, so it gives way to clients more than a repair does. */
+const restPerWork = 3;
+const maxRestMs = 1_000;
 
 /** While the catalog is old, no blocks are deleted, so a moved object would take twice its space. */
 const rules: JobRules = { on: 'coordinator', withOldCatalog: 'pause', pauseMs: 2_000 };
@@ -119,7 +121,6 @@ async function findMove(
  */
 function progressOf(storage: Storage, job: JobControl): Required<MoveProgress> {
   const { clock } = storage.repair;
-  const throttle = createThrottle(storage, job);
   // Each class has its own full volumes, because a conversion that was reversed may need no space at all.
   const full = new Map<number, Set<VolumeId>>();
   let fullSinceMs: number | undefined;
@@ -130,12 +131,12 @@ function progressOf(storage: Storage, job: JobControl): Required<MoveProgress> {
       leftBytes = bytes;
       job.expect(bytes);
     },
+    moveBlock: createThrottle(storage, job),
     onObject: async (bytes) => {
       leftBytes -= bytes;
       fullSinceMs = undefined;
       full.clear();
       job.advance(bytes);
-      await throttle();
     },
     mustWait: async (classId) => {
       const reason = await whyMoveMustWait(storage.repair, classId, full.get(classId) ?? new Set(), job);
@@ -168,14 +169,22 @@ function noSpace({ registry }: Storage, full: ReadonlySet<VolumeId>, leftBytes: 
   );
 }
 
-/** Returns a function to call after each unit of work. That function pauses as long as `pace` requires. */
-function createThrottle(storage: Storage, job: JobControl): () => Promise<void> {
-  const { clock } = storage.repair;
-  const pacer = new Pacer(pace);
-  let workedSinceMs = clock.monotonicMs();
-  return async () => {
-    const restMs = pacer.restAfter(clock.monotonicMs() - workedSinceMs, { areBusy: usersAreServed(storage) });
+/**
+ * Each of the move's workers rests after a block while clients are served, so that fewer blocks compete with their
+ * requests. Clients show by the memory that is in use beyond the move's own.
+ */
+function createThrottle({ context: { clock, memory } }: Storage, job: JobControl): MoveBlock {
+  let ownBytes = 0;
+  let busyUntilMs = Number.NEGATIVE_INFINITY;
+  return async (bytes, work) => {
+    const startMs = clock.monotonicMs();
+    ownBytes += bytes;
+    await work().finally(() => {
+      ownBytes -= bytes;
+    });
+    const nowMs = clock.monotonicMs();
+    if (memory.inUse > ownBytes) busyUntilMs = nowMs + maxRestMs;
+    const restMs = nowMs < busyUntilMs ? Math.min(maxRestMs, restPerWork * (nowMs - startMs)) : 0;
     if (restMs >= 1) await clock.sleep(restMs, job);
-    workedSinceMs = clock.monotonicMs();
   };
 }

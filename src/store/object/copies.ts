@@ -227,6 +227,9 @@ async function shareContent(
   return { classId, blocks, manifest, manifestDepth };
 }
 
+/** Runs the work for a block of so many bytes, and may pause after it. */
+export type MoveBlock = (bytes: number, work: () => Promise<void>) => Promise<void>;
+
 /**
  * Writes the source's blocks into the session's class. They keep their names, even those of an older hash, because
  * sites compare the names in their versions. Rejects with `block.unavailable` if a block is not intact.
@@ -234,7 +237,7 @@ async function shareContent(
 export async function moveContent(
   context: ObjectContext,
   session: WriteSession,
-  { source, options }: ContentCopy,
+  { source, options, moveBlock = (_, work) => work() }: ContentCopy & { readonly moveBlock?: MoveBlock | undefined },
 ): Promise<Content> {
   const { classId } = session;
   const write = async (block: BlockLocation, bytes: Uint8Array) => {
@@ -249,10 +252,7 @@ export async function moveContent(
     await write(block, bytes);
     return decodeNode(bytes);
   };
-  const moved = new BoundedMap<BlockRef['name'], true>(context.limits.maxTrackedBlocks);
-  for await (const { ref } of walkContent(context, source, { ...options, readNode, skipsRepeats: true })) {
-    if (moved.get(ref.name)) continue;
-    await context.pace?.pay(ref.bytes, options);
+  const move = async (ref: BlockRef) => {
     using _memory = await acquireForBlock(context.memory, ref.bytes, options);
     const block = { name: ref.name, classId: source.classId };
     // `write` hashes the bytes. Without a range, the read would do so, too.
@@ -260,6 +260,12 @@ export async function moveContent(
     const bytes = await context.blocks.read(block, { ...options, range, skipsTiers: true });
     using _bytes = giveAtEnd([bytes]);
     await write(block, bytes);
+  };
+  const moved = new BoundedMap<BlockRef['name'], true>(context.limits.maxTrackedBlocks);
+  for await (const { ref } of walkContent(context, source, { ...options, readNode, skipsRepeats: true })) {
+    if (moved.get(ref.name)) continue;
+    await context.pace?.pay(ref.bytes, options);
+    await moveBlock(ref.bytes, () => move(ref));
     moved.set(ref.name, true);
   }
   const { blocks, manifest, manifestDepth } = source;

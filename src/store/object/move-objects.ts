@@ -18,7 +18,7 @@ import { changeContent } from '../catalog/versions.ts';
 import { withRetriedReads } from '../kv/retried-reads.ts';
 import { WriteSession } from './content/write-session.ts';
 import type { ObjectContext } from './context.ts';
-import { moveContent } from './copies.ts';
+import { type MoveBlock, moveContent } from './copies.ts';
 import { MisplacedVersions } from './misplaced-versions.ts';
 import { countQueuedBytes, scanQueued } from './queued-versions.ts';
 
@@ -34,7 +34,8 @@ const bounds = {
 export type MoveProgress = {
   /** Reports how many bytes remain to be moved. */
   expect(bytes: number): void;
-  /** Called after each moved object. The move waits for the returned promise before it continues. */
+  readonly moveBlock?: MoveBlock;
+  /** Called after each moved object. */
   onObject(bytes: number): Promise<void>;
   /** Called after each object for which there is no space. May throw to end the move. */
   onFull(error: CopysetError, classId: ClassId): void;
@@ -121,14 +122,15 @@ async function moveQueued(moving: Moving): Promise<void> {
 type MoveOptions = { readonly classes: number; readonly onMoved?: (version: Stored<VersionRecord>) => void };
 
 async function moveAll(
-  { context, bucket, progress, pass, options }: Moving,
+  moving: Moving,
   versions: AsyncIterable<Stored<VersionRecord>>,
   { classes, onMoved }: MoveOptions,
 ): Promise<void> {
+  const { bucket, progress, pass, options } = moving;
   let isReplaced = false;
   const work = async (version: Stored<VersionRecord>) => {
     const { key, bytes } = version.record;
-    const outcome = await moveVersion(context, bucket, version, options);
+    const outcome = await moveVersion(moving, version);
     isReplaced ||= outcome === 'replaced';
     if (outcome === true) {
       onMoved?.(version);
@@ -177,16 +179,14 @@ async function bucketOf(
  * and `replaced` if the bucket has been given yet another class. An error is returned, so that the others still move.
  */
 async function moveVersion(
-  context: ObjectContext,
-  bucket: BucketRecord,
+  { context, bucket, progress: { moveBlock }, options }: Moving,
   version: Stored<VersionRecord>,
-  options: CallOptions,
 ): Promise<boolean | 'replaced' | CopysetError> {
   const placing = placingFor(bucket, version.record);
   const classId = classOf(placing);
   const session = new WriteSession(context, { classId, quorum: fullQuorumOf(placing), isBackground: true });
   try {
-    const content = await moveContent(context, session, { source: version.record, options });
+    const content = await moveContent(context, session, { source: version.record, options, moveBlock });
     // Another node may already have finished a later move. Nothing would then bring this version back.
     const current = await findBucket(context.kv, bucket.name, options);
     if (classFor(current.record, version.record) !== classId) return 'replaced';
