@@ -934,6 +934,15 @@ groups:
           description: "Check the network and the bandwidth limit."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#replicationbehind
 
+      - alert: CopysetReplicationColdFailed
+        expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="replication.cold_failed"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Another site may be unable to read its copies of cold objects."
+          description: "Reconnect or replace the volumes that `copyset status` names there."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#replicationcold_failed
+
       - alert: CopysetReplicationBacklogLarge
         expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="replication.backlog_large"}) > 0
         for: 2m

@@ -52,7 +52,7 @@ test('a cold placement is set, shown with its bytes, kept by mv, and removed', a
   await put('shown', 'cold ä', 300, 'STANDARD_IA');
   await put('shown', 'old', 100, 'STANDARD_IA');
   expect(await run('bucket placement shown')).toMatch(/COLD PLACEMENT +ORDINARY +COLD\n.* 3 +any +200 KiB +400 KiB\n/);
-  expect(await run('du s3://shown')).toMatch(/ORDINARY +COLD .*\n +3 +600 KiB +200 KiB +400 KiB/);
+  expect(await run('du s3://shown')).toMatch(/STANDARD +STANDARD_IA .*\n +3 +600 KiB +200 KiB +400 KiB/);
   await run('mv s3://shown/old s3://shown/moved');
   expect(await classOf('shown', 'moved')).toBe('STANDARD_IA');
   expect(await run('bucket placement shown none')).toContain('add --cold');

@@ -160,19 +160,19 @@ function requireColdClass(transition: XmlElement): void {
   );
 }
 
+/** Clients that are built on minio-go leave out the days of both kinds of transition if they are 0. */
 function parseTransition(element: XmlElement): Partial<LifecycleRule> {
   element.expectOnly('Days', 'Date', 'StorageClass');
   const coldAfterDays = numberIn(element, 'Days', { min: 0, max: maxDays });
   const date = textIn(element, 'Date')?.trim();
-  if ((coldAfterDays === undefined) === (date === undefined))
-    throw s3Error('MalformedXML', 'A Transition needs one of Days and Date');
-  return { coldAfterDays, coldAtMs: date === undefined ? undefined : parseMidnight(date) };
+  if (date === undefined) return { coldAfterDays: coldAfterDays ?? 0 };
+  if (coldAfterDays !== undefined) throw s3Error('MalformedXML', 'A Transition cannot have both Days and a Date');
+  return { coldAtMs: parseMidnight(date) };
 }
 
 function parseNoncurrentTransition(element: XmlElement): Partial<LifecycleRule> {
   element.expectOnly('NoncurrentDays', 'NewerNoncurrentVersions', 'StorageClass');
-  const noncurrentColdDays = numberIn(element, 'NoncurrentDays', { min: 0, max: maxDays });
-  if (noncurrentColdDays === undefined) throw s3Error('MalformedXML', `<${element.name}> needs NoncurrentDays`);
+  const noncurrentColdDays = numberIn(element, 'NoncurrentDays', { min: 0, max: maxDays }) ?? 0;
   const hotNoncurrentVersions = numberIn(element, 'NewerNoncurrentVersions', { min: 1, max: maxKeptVersions });
   return { noncurrentColdDays, hotNoncurrentVersions };
 }

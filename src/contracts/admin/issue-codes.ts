@@ -408,6 +408,11 @@ export const issueCodes = {
     'Check the network and the bandwidth limit.',
     { after: '5m', see: 'sites.md#limit-the-bandwidth' },
   ),
+  'replication.cold_failed': problem(
+    'Another site may be unable to read its copies of cold objects.',
+    'Reconnect or replace the volumes that `copyset status` names there.',
+    { after: '5m', see: 'cold-placement.md#sites-backups-and-forks' },
+  ),
   'replication.backlog_large': warning(
     'The log or the tombstones that another site lacks are close to a limit.',
     'Let that site catch up, remove it from the bucket, or raise the limit in the message.',

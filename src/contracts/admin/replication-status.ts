@@ -29,6 +29,8 @@ export type LinkStatus = {
   readonly pendingBytes: number;
   /** The bytes that did not cross the link, because blocks came as differences. It is missing until one has. */
   readonly savedBytes?: number | undefined;
+  /** Only in the source: too few of the receiving site's cold volumes work. The link goes on. */
+  readonly hasColdFailure?: boolean | undefined;
   /** When the two sites last had contact, by the clock of the reporting site. Undefined if they never had. */
   readonly lastContactMs?: number | undefined;
   /** Full sentences that say what is wrong and what to do. */

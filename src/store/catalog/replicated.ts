@@ -251,6 +251,8 @@ const reportFields = {
   remedy: optional(14, textField),
   /** In the source, why a standby would not take over by itself, as full sentences. */
   arbiterProblem: optional(20, textField),
+  /** In the source: too few of the reader's cold volumes work. */
+  hasColdFailure: optional(30, flagField),
   /** In the source, this is set while the reader lacks tombstones that come close to their limit in bytes. */
   holdsTombstones: optional(15, flagField),
   /** The source has dropped tombstones up to this revision. The field is removed when `revision` reaches it. */

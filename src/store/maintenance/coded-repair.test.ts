@@ -99,7 +99,8 @@ describe('an object', () => {
   test('with a wrong fragment is converted after its repair, as the error says', async () => {
     const { storage } = site;
     const jobs = new Jobs(storage.repair.clock);
-    const convert = () => jobs.finished(startMove(storage, jobs, 'models'));
+    const bucket = await storage.store.headBucket('models');
+    const convert = () => jobs.finished(startMove(storage, jobs, bucket));
     await site.store('a0!');
     const placement = { classId: 3, copies: 3, writeQuorum: 2 };
     await placeBucket(storage.kv, 'models', { placement, stamp: storage.context.stamps.next().stamp });

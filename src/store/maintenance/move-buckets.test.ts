@@ -84,6 +84,19 @@ test('an object that keeps failing is reported beside a longer move, and holds u
   expect([await leftAfter(2), runner.failing()]).toEqual([[], []]);
 });
 
+test('the moves of many buckets share one limit', async () => {
+  const { hooks, leftAfter, context } = await start(
+    Object.fromEntries(Array.from({ length: 50 }, (_, at) => [`bucket${at}/key`, 1_000 + at])),
+  );
+  let [writing, most] = [0, 0];
+  hooks.onPut = async () => {
+    most = Math.max(most, ++writing);
+    await context.clock.sleep(5_000);
+    writing -= 1;
+  };
+  expect([await leftAfter(1), most]).toEqual([[], 32 * 4]);
+});
+
 test('a move rests after each block only while a client holds memory', async () => {
   const leftAfterAMinute = async (isBusy: boolean) => {
     const { hooks, leftAfter, context } = await start({ 'models/large': 100 * 256 * KiB });

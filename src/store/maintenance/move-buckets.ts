@@ -5,13 +5,14 @@ import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { BackgroundJob, JobRules, JobRunner } from '../../base/jobs/runner.ts';
 import { counted } from '../../base/text/counted.ts';
 import { dayMs } from '../../base/units.ts';
-import type { VolumeId } from '../../contracts/storage/ids.ts';
-import { allMoves, type MoveRecord, readFirstMoves } from '../catalog/records/move.ts';
-import { restWhileEmpty, type Stored } from '../catalog/stored.ts';
-import type { MoveBlock } from '../object/copies.ts';
+import type { BucketId, VolumeId } from '../../contracts/storage/ids.ts';
+import type { BucketRecord } from '../catalog/records/bucket.ts';
+import { allMoves, type MoveRecord, moveCodec, movesIn, readFirstMoves } from '../catalog/records/move.ts';
+import { firstRecord, restWhileEmpty, type Stored } from '../catalog/stored.ts';
 import { type MoveProgress, type MoveResult, moveObjects } from '../object/move-objects.ts';
 import type { Storage } from '../startup/storage.ts';
 import { whyMoveMustWait } from './move-gate.ts';
+import { throttleOf } from './move-throttle.ts';
 
 /** The delay before retrying objects that could not be moved, for example because a volume was full. */
 const retryMs = 5_000;
@@ -21,30 +22,29 @@ const retryMs = 5_000;
  */
 const fullTimeoutMs = 90_000;
 const minuteMs = 60_000;
-/** No data is at risk while a move lasts, so it gives way to clients more than a repair does. */
-const restPerWork = 3;
-const maxRestMs = 1_000;
+
+type NamedBucket = Pick<BucketRecord, 'id' | 'name'>;
 
 /** While the catalog is old, no blocks are deleted, so a moved object would take twice its space. */
 const rules: JobRules = { on: 'coordinator', withOldCatalog: 'pause', pauseMs: 2_000 };
 
 /** Each bucket gets a background job of its own, so that a long move neither hides nor delays one that has failed. */
 export function startMovers(storage: Storage, jobs: Jobs, runner: JobRunner): void {
-  const movers = new Map<string, BackgroundJob>();
+  const movers = new Map<BucketId, BackgroundJob>();
   const moving = { ...rules, retryMs: minuteMs, stalledAfterMs: dayMs, advancedAtMs: () => jobs.advancedAtMs('move') };
-  const startMover = (bucket: string) =>
-    runner.group({ subject: { bucket } }).every('object mover', moving, async ({ signal }) => {
-      if (await findMove(storage, bucket, signal)) await jobs.finished(startMove(storage, jobs, bucket), { signal });
+  const startMover = (bucket: NamedBucket) =>
+    runner.group({ subject: { bucket: bucket.name } }).every('object mover', moving, async ({ signal }) => {
+      if (await findMove(storage, bucket.id, signal)) await jobs.finished(startMove(storage, jobs, bucket), { signal });
     });
   runner.every('search for moves', rules, async (call) => {
     const moves = await readFirstMoves(storage.context.kv, call);
-    const buckets = new Set(moves.map(({ record }) => record.bucket));
-    for (const bucket of buckets.difference(movers)) movers.set(bucket, startMover(bucket));
-    for (const [bucket, mover] of movers) {
-      if (buckets.has(bucket)) continue;
-      movers.delete(bucket);
+    const names = new Map(moves.map(({ record }) => [record.bucketId, record.bucket]));
+    for (const [id, mover] of movers) {
+      if (names.has(id)) continue;
+      movers.delete(id);
       await mover.stop();
     }
+    for (const [id, name] of names) movers.getOrInsertComputed(id, () => startMover({ id, name }));
     return movers.size === 0 ? restWhileEmpty(storage.context.kv, allMoves) : undefined;
   });
 }
@@ -53,16 +53,18 @@ export function startMovers(storage: Storage, jobs: Jobs, runner: JobRunner): vo
  * Starts the job that moves a bucket, unless it is already running, and returns the job's id. The job fails if some
  * objects have no intact copy, if there is no space for them, or if every pass for a minute has had another error.
  */
-export function startMove(storage: Storage, jobs: Jobs, bucket: string): string {
-  return jobs.start({ kind: 'move', bucket, unit: 'bytes' }, (job) => moveBucket(storage, bucket, job));
+export function startMove(storage: Storage, jobs: Jobs, bucket: NamedBucket): string {
+  return jobs.start({ kind: 'move', bucket: bucket.name, scope: bucket.id, unit: 'bytes' }, (job) =>
+    moveBucket(storage, bucket, job),
+  );
 }
 
-async function moveBucket(storage: Storage, bucket: string, job: JobControl): Promise<void> {
+async function moveBucket(storage: Storage, { id, name: bucket }: NamedBucket, job: JobControl): Promise<void> {
   const progress = progressOf(storage, job);
   const { clock } = storage.repair;
   let failingSinceMs: number | undefined;
   for (;;) {
-    const move = await findMove(storage, bucket, job.signal);
+    const move = await findMove(storage, id, job.signal);
     if (move === undefined) return;
     const { left, unreadable, problems, failure, waitsFor } = await moveObjects(storage.context, move, progress, job);
     // A restart or an election must not end the command that watches the move.
@@ -95,7 +97,7 @@ type Waiting = {
 async function waitForClasses(storage: Storage, { move, classes, progress }: Waiting, job: JobControl): Promise<void> {
   for (;;) {
     await storage.repair.clock.sleep(retryMs, job);
-    const now = await findMove(storage, move.record.bucket, job.signal);
+    const now = await findMove(storage, move.record.bucketId, job.signal);
     if (now === undefined || !equalBytes(now.value, move.value)) return;
     for (const classId of classes) if (!(await progress.mustWait(classId))) return;
   }
@@ -108,12 +110,8 @@ function notMoved(bucket: string, { key, error }: NonNullable<MoveResult['failur
   });
 }
 
-async function findMove(
-  storage: Storage,
-  bucket: string,
-  signal: AbortSignal,
-): Promise<Stored<MoveRecord> | undefined> {
-  return (await readFirstMoves(storage.context.kv, { signal })).find(({ record }) => record.bucket === bucket);
+function findMove({ context }: Storage, id: BucketId, signal: AbortSignal): Promise<Stored<MoveRecord> | undefined> {
+  return firstRecord(context.kv, moveCodec, movesIn(id), { signal });
 }
 
 /**
@@ -131,7 +129,7 @@ function progressOf(storage: Storage, job: JobControl): Required<MoveProgress> {
       leftBytes = bytes;
       job.expect(bytes);
     },
-    moveBlock: createThrottle(storage, job),
+    moveBlock: (bytes, work) => throttleOf(storage.context).run(bytes, work, job),
     onObject: async (bytes) => {
       leftBytes -= bytes;
       fullSinceMs = undefined;
@@ -167,24 +165,4 @@ function noSpace({ registry }: Storage, full: ReadonlySet<VolumeId>, leftBytes: 
       `and need up to ${gibibytes} GiB there. Add a volume of the same kind or free space. The move tries again ` +
       'every minute.',
   );
-}
-
-/**
- * Each of the move's workers rests after a block while clients are served, so that fewer blocks compete with their
- * requests. Clients show by the memory that is in use beyond the move's own.
- */
-function createThrottle({ context: { clock, memory } }: Storage, job: JobControl): MoveBlock {
-  let ownBytes = 0;
-  let busyUntilMs = Number.NEGATIVE_INFINITY;
-  return async (bytes, work) => {
-    const startMs = clock.monotonicMs();
-    ownBytes += bytes;
-    await work().finally(() => {
-      ownBytes -= bytes;
-    });
-    const nowMs = clock.monotonicMs();
-    if (memory.inUse > ownBytes) busyUntilMs = nowMs + maxRestMs;
-    const restMs = nowMs < busyUntilMs ? Math.min(maxRestMs, restPerWork * (nowMs - startMs)) : 0;
-    if (restMs >= 1) await clock.sleep(restMs, job);
-  };
 }

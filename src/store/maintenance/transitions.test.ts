@@ -9,8 +9,10 @@ import type { LifecycleRule } from '../catalog/records/lifecycle.ts';
 import { allMoves, moveCodec, readFirstMoves } from '../catalog/records/move.ts';
 import { allVersions, versionCodec } from '../catalog/records/version.ts';
 import { collectRecords } from '../catalog/stored.ts';
+import { allUploads, uploadCodec } from '../catalog/uploads.ts';
 import type { Kv } from '../kv/kv.ts';
 import { type MoveProgress, moveObjects } from '../object/move-objects.ts';
+import { placedAs } from '../object/uploads.ts';
 
 const headers = { metadata: {} };
 const bucket = 'runs';
@@ -123,6 +125,15 @@ test('a conversion leaves cold objects alone, and goes on while only the cold pl
   expect(await runs.classes()).toEqual([cold, ordinary, 4]);
   await runs.move();
   expect([await runs.classes(), await runs.queued()]).toEqual([[cold, cold, 4], 0]);
+});
+
+test('a cold upload that a standby has begun in the ordinary placement keeps the quorum of that', async () => {
+  const runs = await start({ expireAfterDays: 100 });
+  const record = await runs.place({ cold: { classId: 1, copies: 1 } });
+  await runs.store.createUpload(bucket, 'key', { headers, isCold: true });
+  const [upload] = await collectRecords(runs.kv, uploadCodec, allUploads);
+  const quorumIn = (classId: number) => upload && placedAs(record, { ...upload, classId }).writeQuorum;
+  expect([quorumIn(1), quorumIn(ordinary)]).toEqual([1, 2]);
 });
 
 test('without the cold placement, its objects and its open uploads return to the ordinary one', async () => {

@@ -5,13 +5,13 @@ import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { checkKey } from '../../contracts/s3/names.ts';
 import { newId, type UploadId } from '../../contracts/storage/ids.ts';
 import { planFences } from '../catalog/app-locks.ts';
-import { classFor, grantedCold, type Placing, placingFor } from '../catalog/bucket-classes.ts';
+import { classFor, grantedCold, type Placing, placingFor, placingsOf } from '../catalog/bucket-classes.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { refuseFrozenFork } from '../catalog/forks.ts';
 import { uploadExpiration } from '../catalog/lifecycle/rules.ts';
 import { addUpload, putPart, removeUpload } from '../catalog/parts.ts';
 import { quotaCheck } from '../catalog/quotas.ts';
-import type { BucketRecord } from '../catalog/records/bucket.ts';
+import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { isPassive, requireHome, requireSiteOfUploads, requireWriter } from '../catalog/replicated.ts';
 import { maxAttempts, readRecord, type Stored } from '../catalog/stored.ts';
 import {
@@ -194,7 +194,9 @@ async function storePart(
 
 /** Returns the upload's placement, with the class that this had when the upload began. All parts are stored there. */
 export function placedAs(bucket: BucketRecord, upload: UploadRecord): Placing {
-  const { classId, copies, writeQuorum } = placingFor(bucket, upload);
+  // A standby has begun its copy of a cold upload in the ordinary placement, whose quorum may be higher.
+  const own = placingsOf(bucket).find((each) => classOf(each) === upload.classId);
+  const { classId, copies, writeQuorum } = own ?? placingFor(bucket, upload);
   return { classId: upload.classId ?? classId, copies, writeQuorum };
 }
 

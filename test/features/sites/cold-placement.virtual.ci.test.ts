@@ -10,6 +10,7 @@ import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { classOf } from '../../../src/store/catalog/records/bucket.ts';
 import { versionCodec, versionsIn } from '../../../src/store/catalog/records/version.ts';
 import { scanRecords } from '../../../src/store/catalog/stored.ts';
+import { remedyByHand } from '../../support/advice.ts';
 import { startJoinedSites, TestSite } from '../../support/joined-sites.ts';
 import { runCommand } from '../../support/run-command.ts';
 import { withCatalog } from '../../support/stopped-catalog.ts';
@@ -34,10 +35,10 @@ async function addColdDisk(site: TestSite): Promise<void> {
   const [first] = (await site.admin.status()).volumes;
   await site.admin.addVolume({ path: coldDisk(site), kind: 'hdd', force: true });
   await place(site, { placement: `${first?.kind}=1` });
-  await place(site, { placement: 'hdd=1', cold: true });
+  await place(site, { placement: 'hdd=1', copies: 1, cold: true });
 }
 
-function place(site: TestSite, change: { placement?: string; erasure?: string; cold?: boolean }) {
+function place(site: TestSite, change: { placement?: string; copies?: number; erasure?: string; cold?: boolean }) {
   return Array.fromAsync(site.admin.placeBucket({ bucket: Bucket, force: true, ...change }));
 }
 
@@ -168,7 +169,9 @@ test('a standby without its cold disk confirms cold and hot writes, and moves th
   for (const [Key, Body] of Object.entries(bodies))
     await east.client().putObject({ Bucket, Key, Body, StorageClass: Key === 'hot' ? 'STANDARD' : 'STANDARD_IA' });
   expect(await classesIn(west)).toEqual({ 'old/large': 'STANDARD', 'old/small': 'STANDARD', hot: 'STANDARD' });
-  await restartWest(`${coldDisk(west)}-away`, coldDisk(west));
+  await remedyByHand('replication.cold_failed', east.directory, () =>
+    restartWest(`${coldDisk(west)}-away`, coldDisk(west)),
+  );
   await expectMoved(west);
 });
 

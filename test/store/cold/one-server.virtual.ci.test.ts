@@ -120,6 +120,9 @@ test('status and the commands that remove volumes count the cold placement', asy
     code: 2,
     err: expect.stringMatching(/cold data of bucket runs.*--force/s),
   });
+  await store.run('bucket create single --copies 1');
+  expect((await store.command('bucket placement single hdd --cold')).err).toContain('Say how many copies');
+  await store.run('bucket rm single --yes');
   await store.run('bucket placement runs hdd --erasure 4+2 --cold');
   await store.write(8, MiB);
   await store.setRules();

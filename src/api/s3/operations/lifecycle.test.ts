@@ -51,7 +51,8 @@ test('transitions need a cold placement, and are then returned as they were sent
     expect.stringMatching(/copyset bucket placement bucket .*--cold/),
   ]);
   await placeBucket(s3Api.storage.kv, 'bucket', { placement: { cold: { classId: 2, copies: 2 } }, stamp: 1 });
-  expect((await s3Api.put(target, rules)).status).toBe(200);
+  const withoutZeros = rules.replaceAll(/<\w*Days>0<\/\w*Days>/g, '');
+  expect((await s3Api.put(target, withoutZeros)).status).toBe(200);
   expect((await s3Api.get(target)).text.replace(/^.*\n| xmlns="[^"]*"/g, '')).toBe(rules);
 });
 
@@ -80,7 +81,7 @@ test('invalid rules are refused', async () => {
       `<Filter><Prefix>a</Prefix>${tag}</Filter>${enabled}${days}`,
       `<Filter/><Status>enabled</Status>${days}`,
       `<Filter/>${enabled}${days}${days}`,
-      `<Filter/>${enabled}${transition('')}`,
+      `<Filter/>${enabled}${transition('<Days>1</Days><Date>2030-01-01T00:00:00Z</Date>')}`,
       `<Filter/>${enabled}${transition('<Days>1</Days>').repeat(2)}`,
       ...['', '<Days>1.5</Days>', '<Days>1</Days><Date>2030-01-01</Date>'].map(expiring),
       expiring('<Days>1</Days><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker>'),

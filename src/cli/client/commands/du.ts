@@ -29,8 +29,8 @@ const sizeColumns: readonly Column<Usage>[] = [
 ];
 
 const classColumns: readonly Column<Usage>[] = [
-  { head: 'ORDINARY', cell: ({ bytes, coldBytes = 0 }) => printBytes(bytes - coldBytes), right: true },
-  { head: 'COLD', cell: ({ coldBytes = 0 }) => printBytes(coldBytes), right: true },
+  { head: 'STANDARD', cell: ({ bytes, coldBytes = 0 }) => printBytes(bytes - coldBytes), right: true },
+  { head: 'STANDARD_IA', cell: ({ coldBytes = 0 }) => printBytes(coldBytes), right: true },
 ];
 
 const sharingColumns: readonly Column<Usage>[] = [

@@ -54,6 +54,10 @@ export function judgeLinks(
       unconfirmed.getOrInsertComputed(standby.site, () => []).push(link);
     else behind.getOrInsertComputed(link.to, () => []).push(link);
   }
+  const withoutCold = Map.groupBy(
+    working.filter(({ hasColdFailure }) => hasColdFailure),
+    ({ to }) => to,
+  );
   const degradations = [
     ...(stopped.length === 0
       ? []
@@ -61,6 +65,7 @@ export function judgeLinks(
     ...unreachable.keys().map((site) => `site ${site} is unreachable`),
     ...behind.keys().map((site) => `site ${site} is far behind`),
     ...unconfirmed.keys().map((site) => `the standby ${site} confirms nothing`),
+    ...withoutCold.keys().map((site) => `the cold volumes of site ${site} have failed`),
   ];
   return {
     degradation: degradations[0],
@@ -76,6 +81,7 @@ export function judgeLinks(
       ...unconfirmed
         .entries()
         .flatMap(([site, affected]) => (isCutOff(site) ? [] : [describeUnconfirmed(site, affected)])),
+      ...withoutCold.entries().map(([site, affected]) => describeColdFailure(site, affected)),
     ],
   };
 }
@@ -118,6 +124,16 @@ function describeBehind(site: string, links: readonly BucketLink[]): Issue {
     (_, show) =>
       `Site ${site} is more than ${maxLagMs / 60_000} minutes behind with ${nameBuckets(links)}. ` +
       `If it does not catch up, check the network and the bandwidth limit, which ${show('copyset site ls')} shows.`,
+  );
+}
+
+function describeColdFailure(site: string, links: readonly BucketLink[]): Issue {
+  return issue(
+    'replication.cold_failed',
+    { site, buckets: bucketsOf(links) },
+    (_, show) =>
+      `Too few cold volumes work in site ${site}, so it may be unable to read the cold objects of ` +
+      `${nameBuckets(links)}. Replication goes on. Run ${show('copyset status', { site })} there.`,
   );
 }
 

@@ -164,6 +164,7 @@ function describe(ends: Pick<LinkStatus, 'from' | 'to'>, report: Known, nowMs: n
     pendingBytes,
     savedBytes,
     lastContactMs: contactMs,
+    hasColdFailure: stop.hasColdFailure,
     problem: stop.problem,
     remedy: remedyOf(stop),
   };

@@ -28,7 +28,7 @@ import type { Peer } from '../peers.ts';
 import { reportProgress } from '../protocol/messages.ts';
 import { remedyOf } from '../protocol/problems.ts';
 import { askAbout } from '../roles/agree.ts';
-import { whyUnfitFor } from '../roles/fitness.ts';
+import { hasColdFailure, whyUnfitFor } from '../roles/fitness.ts';
 import { changeReport } from '../roles/link-reports.ts';
 import { findSame } from '../roles/store-roles.ts';
 import { replicate } from './follow-log.ts';
@@ -165,7 +165,8 @@ export class Link {
     // A copy that needs a rejoin has diverged from the home, so its earlier watermark no longer holds.
     const watermarkMs = link?.rejoin?.isRunning === true ? undefined : before?.watermarkMs;
     const ofStandby = { isUnfit: unfit !== undefined || undefined, arbiterProblem: this.#options.arbiterProblem() };
-    const progress = { ...own, ...ofStandby, watermarkMs, leftVersions, leftBytes };
+    const lacksCold = (current && (await hasColdFailure(this.#options, current.record, { signal }))) || undefined;
+    const progress = { ...own, ...ofStandby, hasColdFailure: lacksCold, watermarkMs, leftVersions, leftBytes };
     try {
       const partner = { deps: this.#options, bucket, site: source };
       const answer = await askAbout(partner, reportProgress, progress, { signal }).catch((error: unknown) => {

@@ -63,6 +63,7 @@ export async function recordProgress(
       remedy,
       savedBytes: progress.savedBytes,
       arbiterProblem: progress.arbiterProblem,
+      hasColdFailure: progress.hasColdFailure,
     };
   });
   return { watermarkMs: report.watermarkMs, ...pendingOf(report, head.record.end) };

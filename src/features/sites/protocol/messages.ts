@@ -189,6 +189,7 @@ const progressFields = {
   /** The reader cannot store the bucket; see roles/fitness.ts. */
   isUnfit: optional(12, flagField),
   arbiterProblem: optional(13, textField),
+  hasColdFailure: optional(14, flagField),
 };
 
 export type Progress = RecordOf<typeof progressFields>;

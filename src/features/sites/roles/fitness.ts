@@ -8,7 +8,8 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { classOf } from '../../../store/catalog/records/bucket.ts';
+import { coldPlacingOf } from '../../../store/catalog/bucket-classes.ts';
+import { type BucketRecord, classOf } from '../../../store/catalog/records/bucket.ts';
 import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import type { SiteDependencies } from '../protocol/dependencies.ts';
 
@@ -20,6 +21,12 @@ export async function whyUnfitFor(deps: SiteDependencies, bucket: ReplicatedBuck
   if (deps.isCatalogReadOnly?.() === true) return because('its catalog is read-only');
   const canWrite = await deps.context.blocks.canWrite(classOf(bucket), { quorum, signal });
   return canWrite ? undefined : because('too few of its volumes work');
+}
+
+/** Failed cold volumes leave a site fit, so that new objects still reach it. But its cold objects may be unreadable. */
+export async function hasColdFailure({ context }: SiteDependencies, bucket: BucketRecord, { signal }: CallOptions) {
+  const cold = coldPlacingOf(bucket);
+  return cold !== undefined && !(await context.blocks.canWrite(classOf(cold), { quorum: cold.writeQuorum, signal }));
 }
 
 export async function isFit(deps: SiteDependencies, bucket: ReplicatedBucket, options: CallOptions): Promise<boolean> {

@@ -29,6 +29,7 @@ import { startMove } from '../../maintenance/move-buckets.ts';
 import { codedPlacement } from '../../object/buckets.ts';
 import { classWithRule, type PlacementClass, previewClass } from '../../replica/change-volumes.ts';
 import { type CodedClass, requireFit } from '../../replica/core/code-fit.ts';
+import { usualCopies } from '../../replica/core/default-copies.ts';
 import { weakening } from '../../replica/core/may-fail.ts';
 import type { Storage } from '../../startup/storage.ts';
 import type { ServiceDependencies } from '../service-dependencies.ts';
@@ -86,7 +87,7 @@ export async function* changePlacement(
   const { record } = await findBucket(storage.context.kv, request.bucket, options);
   const place = request.cold === true ? placeCold : placeOrdinary;
   const usableBytes = await place(deps, record, request, options);
-  for await (const progress of jobs.follow(startMove(storage, jobs, record.name), options))
+  for await (const progress of jobs.follow(startMove(storage, jobs, record), options))
     yield { ...progress, usableBytes };
 }
 
@@ -181,6 +182,12 @@ async function prepareClass(
     return { ...codedPlacement(classId), usableBytes };
   }
   const { copies = before.copies } = request;
+  // The ordinary placement may get more copies when the store grows, and the cold one would then silently have fewer.
+  if (changed.isCold && (changed.bucket.cold ?? request.copies) === undefined && copies < usualCopies)
+    throw new CopysetError(
+      'request.invalid',
+      `Say how many copies cold objects get, as in --copies ${copies}. That number stays when the store grows`,
+    );
   const isOneKind = placement !== 'any' && storageKind.read(placement) !== undefined;
   const rule = isOneKind ? [{ kind: placement, copies }] : parseRule(placement);
   checkPlacement(storage, { copies, rule });

@@ -80,7 +80,7 @@ export function queuedMovesIn(bucket: BucketId): KeyRange {
 
 export const allMoves = rangeOf('move');
 
-const movesPerRead = 64;
+const movesPerRead = 8;
 
 /** Returns the first record of each bucket that has some. It skips the rest of a long queue. */
 export async function readFirstMoves(kv: Kv, call: CallOptions): Promise<Stored<MoveRecord>[]> {
