@@ -1,13 +1,10 @@
 /** Calls the admin API with the types of its contract. */
 import { type UseQueryResult, useQuery } from '@tanstack/react-query';
-import { useCallback, useState } from 'react';
-import type { AdminService, JobProgress } from '../../src/contracts/admin/contract.ts';
+import type { AdminService } from '../../src/contracts/admin/contract.ts';
 import type { InputOf, OperationName } from '../../src/contracts/admin/operations.ts';
 import type { Line } from '../../src/contracts/admin/wire.ts';
-import { refresh } from './query-client.ts';
 import { ApiError, fromWire, post } from './request.ts';
 import { can } from './session.ts';
-import { useNewSignal } from './signal.ts';
 
 type Reply<Name extends OperationName> = ReturnType<AdminService[Name]>;
 type ItemOf<Name extends OperationName> = Reply<Name> extends AsyncIterable<infer Item> ? Item : never;
@@ -96,41 +93,4 @@ function pagesIn(result: unknown): number {
 /** The live status of the store. All callers share one request. */
 export function useStatus(): UseQueryResult<ResultOf<'status'>> {
   return useAdmin('status', {}, { everyMs: 1500, timeoutMs: 7000 });
-}
-
-export type FollowedJob<Progress extends JobProgress = JobProgress> = {
-  /** The latest report, with the findings of all reports so far. */
-  readonly progress: Progress | undefined;
-  readonly error: unknown;
-  /** Resolves as soon as the job has started, and rejects if it was refused. The reports continue to arrive. */
-  readonly start: (open: (signal: AbortSignal) => AsyncIterable<Progress>) => Promise<void>;
-};
-
-/** Follows a job. The job continues on the server when the user leaves the page. */
-export function useJob<Progress extends JobProgress = JobProgress>(): FollowedJob<Progress> {
-  const [{ progress, error }, setState] = useState<{ readonly progress?: Progress; readonly error?: unknown }>({});
-  const newSignal = useNewSignal();
-  const start = useCallback<FollowedJob<Progress>['start']>(
-    (open) => {
-      const signal = newSignal();
-      const started = Promise.withResolvers<void>();
-      let last: Progress | undefined;
-      const follow = async () => {
-        for await (const report of open(signal)) {
-          last = { ...report, findings: [...(last?.findings ?? []), ...(report.findings ?? [])].slice(0, maxItems) };
-          setState({ progress: last });
-          started.resolve();
-        }
-        started.resolve();
-        await refresh();
-      };
-      follow().catch((cause: unknown) => {
-        if (last === undefined) started.reject(cause);
-        else if (!signal.aborted) setState({ error: cause });
-      });
-      return started.promise;
-    },
-    [newSignal],
-  );
-  return { progress, error, start };
 }

@@ -1,23 +1,27 @@
 import { Stack, Text } from '@mantine/core';
 import { describeProgress, fractionDone } from '../../src/clients/terminal/describe-job.ts';
-import type { JobProgress } from '../../src/contracts/admin/contract.ts';
+import type { BackupProgress } from '../../src/contracts/admin/backup-service.ts';
 import { withVolumeNames } from '../../src/contracts/admin/volume-names.ts';
 import { useStatus } from '../api/admin.ts';
 import { ErrorNotice, Notice } from './notice.tsx';
 import { sentence } from './prose.tsx';
 import { Meter } from './state.tsx';
 
-const maxFindings = 5;
+type Props = {
+  readonly progress: BackupProgress | undefined;
+  /** The number of all findings, if `progress` has only the first ones. */
+  readonly findingCount?: number;
+  readonly error?: unknown;
+};
 
-/** The progress of a job, or how it ended. It takes the result of `useJob`, or one of the jobs in the status. */
-export function JobBar({ progress, error }: { readonly progress: JobProgress | undefined; readonly error?: unknown }) {
+/** The progress of a job, or how it ended. */
+export function JobBar({ progress, findingCount = 0, error }: Props) {
   const volumes = useStatus().data?.volumes ?? [];
-  if (progress === undefined) return <ErrorNotice error={error} />;
-  const { state, findings = [] } = progress;
-  const text = sentence(withVolumeNames(describeProgress(progress), volumes));
-  const found = findings
-    .slice(0, maxFindings)
-    .map(({ where, problem }) => withVolumeNames(`${where}: ${problem}`, volumes));
+  if (progress === undefined || error !== undefined) return <ErrorNotice error={error} />;
+  const { state, findings = [], errorParts, result } = progress;
+  const reason = errorParts?.losses ? `${errorParts.losses.join(' ')} Nothing has changed` : progress.error;
+  const text = sentence(withVolumeNames(describeProgress({ ...progress, error: reason }), volumes));
+  const found = findings.map(({ where, problem }) => withVolumeNames(`${where}: ${problem}`, volumes));
   return (
     <Stack gap={6}>
       {state === 'running' ? (
@@ -30,12 +34,13 @@ export function JobBar({ progress, error }: { readonly progress: JobProgress | u
           <Notice tone={state === 'done' ? 'good' : 'bad'}>{text}</Notice>
         </div>
       )}
-      {[...new Set(found)].map((finding) => (
+      {result && <Text>{result.summary}</Text>}
+      {[...new Set([...(result?.warnings ?? []), ...found])].map((finding) => (
         <Notice key={finding} tone="warn">
           {finding}
         </Notice>
       ))}
-      {findings.length > maxFindings && <Text c="dimmed">And {findings.length - maxFindings} more findings.</Text>}
+      {findingCount > findings.length && <Text c="dimmed">And {findingCount - findings.length} more findings.</Text>}
     </Stack>
   );
 }

@@ -1,43 +1,86 @@
-import type { ReactNode } from 'react';
-import { Fragment, useEffect, useRef } from 'react';
+import { Button, Group, Stack, Text } from '@mantine/core';
+import { useDidUpdate } from '@mantine/hooks';
+import { Fragment, type ReactNode, useRef } from 'react';
+import { nameOfJob } from '../../src/clients/terminal/describe-job.ts';
 import type { JobProgress } from '../../src/contracts/admin/contract.ts';
-import type { FollowedJob } from '../api/admin.ts';
+import type { FollowedJob } from '../api/jobs.ts';
+import { type KeptJob, keyOfJob } from '../api/kept-jobs.ts';
+import { Ago } from './data.tsx';
 import { JobBar } from './job-bar.tsx';
+import { Notice } from './notice.tsx';
 import { Section } from './page.tsx';
 
 type Props = {
-  /** The job that the user has started on this page. It stays visible when it has ended. */
-  readonly own: Pick<FollowedJob<JobProgress>, 'progress' | 'error'>;
-  /** The jobs in the status. They include the user's own, also after a reload. */
+  /** The jobs that the user has started. They stay until they are dismissed. */
+  readonly own: FollowedJob;
+  /** The jobs in the status. They include the user's own. */
   readonly running: readonly JobProgress[];
   /** Returns the buttons below a running job. */
   readonly actionsOf?: (job: JobProgress) => ReactNode;
-  readonly children?: ReactNode;
 };
 
+const isRunning = ({ progress, isUnknown }: KeptJob) => progress.state === 'running' && !isUnknown;
+
 /** The section with a page's jobs. It is hidden while there are none. */
-export function Jobs({ own: { progress, error }, running, actionsOf, children }: Props) {
+export function Jobs(props: Props) {
+  const { own, running } = props;
   const place = useRef<HTMLDivElement>(null);
-  const ownId = progress?.id;
-  useEffect(() => {
-    if (ownId !== undefined) place.current?.scrollIntoView({ block: 'nearest' });
-  }, [ownId]);
-  const others = running.filter(({ id, node }) => id !== ownId || node !== progress?.node);
-  const isAnyRunning = others.length > 0 || progress?.state === 'running';
-  if (progress === undefined && error === undefined && others.length === 0) return null;
+  const newest = own.kept[0] && keyOfJob(own.kept[0].progress);
+  useDidUpdate(() => place.current?.scrollIntoView({ block: 'nearest' }), [newest]);
+  if (own.kept.length + running.length === 0) return null;
+  const isAnyRunning = running.length > 0 || own.kept.some(isRunning);
   return (
     <div ref={place}>
       <Section title="Jobs" description={isAnyRunning && 'A job continues when you leave this page.'}>
-        <JobBar progress={progress} error={error} />
-        {progress?.state === 'running' && actionsOf?.(progress)}
-        {children}
-        {others.map((job) => (
-          <Fragment key={`${job.node}/${job.id}`}>
-            <JobBar progress={job} />
-            {actionsOf?.(job)}
-          </Fragment>
-        ))}
+        <JobList {...props} />
       </Section>
     </div>
+  );
+}
+
+/** The jobs without a section of their own. */
+export function JobList({ own: { kept, dismiss }, running, actionsOf }: Props) {
+  const ownKeys = new Set(kept.map(({ progress }) => keyOfJob(progress)));
+  const shown = [
+    ...kept.filter(isRunning),
+    ...running.filter((job) => !ownKeys.has(keyOfJob(job))).map((progress) => ({ progress })),
+  ];
+  return (
+    <>
+      {shown.map((job) => (
+        <Fragment key={`${job.progress.node}/${keyOfJob(job.progress)}`}>
+          <JobBar {...job} />
+          {actionsOf?.(job.progress)}
+        </Fragment>
+      ))}
+      {kept
+        .filter((job) => !isRunning(job))
+        .map((job) => (
+          <EndedJob key={keyOfJob(job.progress)} job={job} onDismiss={() => dismiss(job)} />
+        ))}
+    </>
+  );
+}
+
+function EndedJob({ job, onDismiss }: { readonly job: KeptJob; readonly onDismiss: () => void }) {
+  const name = nameOfJob(job.progress);
+  return (
+    <Stack gap={6}>
+      {job.isUnknown ? (
+        <Notice tone="warn">
+          The result of the {name} is unknown. The server may have restarted. The Overview shows what is left to do.
+        </Notice>
+      ) : (
+        <JobBar {...job} />
+      )}
+      <Group justify="space-between">
+        <Text size="xs" c="dimmed">
+          Started <Ago ms={job.progress.startedAtMs} />
+        </Text>
+        <Button variant="default" size="xs" aria-label={`Dismiss the result of the ${name}`} onClick={onDismiss}>
+          Dismiss
+        </Button>
+      </Group>
+    </Stack>
   );
 }

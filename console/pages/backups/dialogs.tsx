@@ -6,14 +6,16 @@ import { sh } from '../../../src/base/shell.ts';
 import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
 import type { BackupProgress, SnapshotStatus } from '../../../src/contracts/admin/backup-service.ts';
-import { callAdmin, type FollowedJob, streamAdmin, useJob } from '../../api/admin.ts';
+import { callAdmin, streamAdmin } from '../../api/admin.ts';
+import type { FollowedJob } from '../../api/jobs.ts';
+import { useNewSignal } from '../../api/signal.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { BucketInput } from '../../ui/bucket-input.tsx';
 import { timeOf } from '../../ui/data.tsx';
 import { JobBar } from '../../ui/job-bar.tsx';
 import { Notice } from '../../ui/notice.tsx';
 
-type Props = { readonly job: FollowedJob<BackupProgress>; readonly onClose: () => void };
+type Props = { readonly job: FollowedJob; readonly onClose: () => void };
 type SnapshotProps = Props & { readonly snapshot: SnapshotStatus };
 
 const maxListed = 8;
@@ -102,11 +104,16 @@ export function StopDialog({ bucket, onClose }: Pick<Props, 'onClose'> & { reado
 }
 
 export function PruneDialog({ job, onClose }: Props) {
-  const { progress, error, start } = useJob<BackupProgress>();
-  const [refusal, setRefusal] = useState<unknown>();
+  const [progress, setProgress] = useState<BackupProgress>();
+  const [error, setError] = useState<unknown>();
+  const newSignal = useNewSignal();
   useEffect(() => {
-    start((signal) => streamAdmin('pruneBackups', { dryRun: true }, signal)).catch(setRefusal);
-  }, [start]);
+    const signal = newSignal();
+    const follow = async () => {
+      for await (const report of streamAdmin('pruneBackups', { dryRun: true }, signal)) setProgress(report);
+    };
+    follow().catch((cause: unknown) => signal.aborted || setError(cause));
+  }, [newSignal]);
   const result = progress?.state === 'done' ? progress.result : undefined;
   const { removed = [], freedBytes = 0 } = result ?? {};
   const hasWork = removed.length > 0 || freedBytes > 0;
@@ -121,7 +128,7 @@ export function PruneDialog({ job, onClose }: Props) {
       onClose={onClose}
     >
       <Text c="dimmed">This is the dry run. Nothing has changed yet.</Text>
-      {result === undefined && <JobBar progress={progress} error={error ?? refusal} />}
+      {result === undefined && <JobBar progress={progress} error={error} />}
       {result !== undefined && !hasWork && (
         <Notice tone="good">The retention keeps all snapshots, so there is nothing to prune.</Notice>
       )}

@@ -2,14 +2,10 @@
 import { Group, Stack, Text } from '@mantine/core';
 import { Archive } from 'lucide-react';
 import { counted } from '../../../src/base/text/counted.ts';
-import {
-  type BackupProgress,
-  type BackupStatus,
-  describeKeys,
-  type RunStatus,
-} from '../../../src/contracts/admin/backup-service.ts';
+import { type BackupStatus, describeKeys, type RunStatus } from '../../../src/contracts/admin/backup-service.ts';
 import type { JobKind, JobProgress } from '../../../src/contracts/admin/contract.ts';
-import { streamAdmin, useJob, useStatus } from '../../api/admin.ts';
+import { streamAdmin, useStatus } from '../../api/admin.ts';
+import { useJob } from '../../api/jobs.ts';
 import { isDenied } from '../../api/request.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';
@@ -29,12 +25,11 @@ const backupJobs: readonly JobKind[] = ['backup', 'drill', 'prune', 'restore'];
 
 export function BackupsPage() {
   const status = useStatus();
-  const job = useJob<BackupProgress>();
+  const job = useJob();
   const { backups, jobs = [] } = status.data ?? {};
   // A key may have the permissions for backups without that for the status.
   const isBlind = isDenied(status.error);
   const running = jobs.filter(({ kind }) => backupJobs.includes(kind));
-  const result = job.progress?.result;
   const backUp = (
     <ActionButton
       id="create"
@@ -61,14 +56,7 @@ export function BackupsPage() {
   const content = (
     <>
       {backups && <Summary {...backups} />}
-      <Jobs own={job} running={running} actionsOf={stopButton}>
-        {result && <Text>{result.summary}</Text>}
-        {result?.warnings?.map((warning) => (
-          <Notice key={warning} tone="warn">
-            {warning}
-          </Notice>
-        ))}
-      </Jobs>
+      <Jobs own={job} running={running} actionsOf={stopButton} />
       <Snapshots backups={backups} job={job} runningJobs={running.length} />
     </>
   );

@@ -4,13 +4,9 @@ import { useDidUpdate } from '@mantine/hooks';
 import { Archive } from 'lucide-react';
 import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes, printCount } from '../../../src/clients/terminal/print.ts';
-import type {
-  BackupProgress,
-  BackupStatus,
-  SnapshotList,
-  SnapshotStatus,
-} from '../../../src/contracts/admin/backup-service.ts';
-import { type FollowedJob, useAdmin } from '../../api/admin.ts';
+import type { BackupStatus, SnapshotList, SnapshotStatus } from '../../../src/contracts/admin/backup-service.ts';
+import { useAdmin } from '../../api/admin.ts';
+import type { FollowedJob } from '../../api/jobs.ts';
 import { ActionButton, useParameter } from '../../ui/actions.tsx';
 import { Ago, type Column, DataTable, timeOf } from '../../ui/data.tsx';
 import { Empty } from '../../ui/empty.tsx';
@@ -23,7 +19,7 @@ import { PruneDialog, RestoreDialog, shortId, VerifyDialog } from './dialogs.tsx
 
 const firstRows = 10;
 
-type Props = { readonly backups: BackupStatus | undefined; readonly job: FollowedJob<BackupProgress> };
+type Props = { readonly backups: BackupStatus | undefined; readonly job: FollowedJob };
 
 /** Listing reads the backup repository, so the list is loaded again mainly when the status shows a change. */
 export function Snapshots({ backups, job, runningJobs }: Props & { readonly runningJobs: number }) {

@@ -3,7 +3,8 @@ import { Box, Button, Group, Stack, Text } from '@mantine/core';
 import { ScanSearch, ShieldAlert, ShieldCheck, ShieldQuestionMark, ShieldX } from 'lucide-react';
 import { type ReactNode, useState } from 'react';
 import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
-import { type FollowedJob, streamAdmin, useJob, useStatus } from '../../api/admin.ts';
+import { streamAdmin, useStatus } from '../../api/admin.ts';
+import { type FollowedJob, useJob } from '../../api/jobs.ts';
 import { isDenied } from '../../api/request.ts';
 import { useCan } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
@@ -19,7 +20,7 @@ import { Traffic } from './traffic.tsx';
 
 export function OverviewPage() {
   const query = useStatus();
-  const scrub = useJob();
+  const scrub = useJob({ ofAllPages: true });
   const { data, error, dataUpdatedAt } = query;
   // An earlier "safe" must not stay on the screen when nobody can confirm it any more.
   if (data !== undefined && error !== null && !isDenied(error))

@@ -4,13 +4,14 @@ import { useState } from 'react';
 import { sh, withFlags } from '../../../src/base/shell.ts';
 import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
-import type { BucketStatus, ColdPlacement, JobProgress } from '../../../src/contracts/admin/contract.ts';
+import type { BucketStatus, ColdPlacement } from '../../../src/contracts/admin/contract.ts';
 import { coldClass } from '../../../src/contracts/s3/storage-class.ts';
 import { parseCode } from '../../../src/contracts/storage/erasure-code.ts';
-import { callAdmin, type FollowedJob, streamAdmin, useJob, useStatus } from '../../api/admin.ts';
+import { callAdmin, streamAdmin, useStatus } from '../../api/admin.ts';
+import { type FollowedJob, useJob } from '../../api/jobs.ts';
 import { useCan } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
-import { JobBar } from '../../ui/job-bar.tsx';
+import { JobList } from '../../ui/jobs.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { describeRedundancy, RedundancySelect, redundancyFlag, redundancyInput } from '../../ui/redundancy.tsx';
 import { Meter } from '../../ui/state.tsx';
@@ -46,7 +47,7 @@ export function Placement({ status }: { readonly status: BucketStatus }) {
                 'No write is acknowledged without a spare one.'}
           </Text>
         </div>
-        <JobBar progress={job.progress ?? running} error={job.error} />
+        <JobList own={job} running={running === undefined ? [] : [running]} />
       </Setting>
       <Setting
         title="Cold placement"
@@ -69,7 +70,7 @@ function EditPlacement({
   isCold,
   job,
   onClose,
-}: Editor<BucketStatus> & { readonly isCold: boolean; readonly job: FollowedJob<JobProgress> }) {
+}: Editor<BucketStatus> & { readonly isCold: boolean; readonly job: FollowedJob }) {
   const current = (isCold ? status.cold : undefined) ?? status;
   const [isRemoved, setRemoved] = useState(false);
   const [redundancy, setRedundancy] = useState(current.erasure ?? String(current.copies));

@@ -4,10 +4,11 @@ import { ArrowRightLeft } from 'lucide-react';
 import { Link } from 'wouter';
 import { sh } from '../../../src/base/shell.ts';
 import { describeSaved, describeState } from '../../../src/clients/terminal/describe-links.ts';
-import type { JobProgress, StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import type { GroupStatus } from '../../../src/contracts/admin/group-service.ts';
 import type { BucketReplicationStatus } from '../../../src/contracts/admin/replication-status.ts';
-import { callAdmin, type FollowedJob, streamAdmin } from '../../api/admin.ts';
+import { callAdmin, streamAdmin } from '../../api/admin.ts';
+import type { FollowedJob } from '../../api/jobs.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionButton, ActionMenu } from '../../ui/actions.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';
@@ -19,7 +20,7 @@ import { BucketFailoverDialog } from './failover.tsx';
 import { describeWatermark, replicationOf, toneOf } from './links.ts';
 import { ReplicateDialog } from './replicate.tsx';
 
-type Props = { readonly store: StoreStatus; readonly group: GroupStatus; readonly rejoin: FollowedJob<JobProgress> };
+type Props = { readonly store: StoreStatus; readonly group: GroupStatus; readonly rejoin: FollowedJob };
 type Row = { readonly status: BucketReplicationStatus };
 
 export function Buckets({ store, group, rejoin }: Props) {

@@ -7,7 +7,8 @@ import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
 import type { JobProgress, StoreStatus, VolumeCondition, VolumeStatus } from '../../../src/contracts/admin/contract.ts';
 import { withVolumeNames } from '../../../src/contracts/admin/volume-names.ts';
-import { callAdmin, type FollowedJob, streamAdmin } from '../../api/admin.ts';
+import { callAdmin, streamAdmin } from '../../api/admin.ts';
+import type { FollowedJob } from '../../api/jobs.ts';
 import { useSession } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionMenu } from '../../ui/actions.tsx';
@@ -16,7 +17,7 @@ import { Notice } from '../../ui/notice.tsx';
 import { Prose, sentence } from '../../ui/prose.tsx';
 import { Badge, Meter, type Tone } from '../../ui/state.tsx';
 
-export type StorageProps = { readonly store: StoreStatus; readonly job: FollowedJob<JobProgress> };
+export type StorageProps = { readonly store: StoreStatus; readonly job: FollowedJob };
 
 const tones: Readonly<Record<VolumeCondition, Tone>> = {
   active: 'good',

@@ -43,6 +43,8 @@ export type JobProgress = {
   readonly node?: string | undefined;
   /** The volume that the job is about, if any. */
   readonly volume?: string | undefined;
+  /** Its name when the job began. A job that removes the volume leaves no other way to look that up. */
+  readonly volumeName?: string | undefined;
   /** The node that the job is about, if any. */
   readonly ofNode?: string | undefined;
   /** The bucket that the job is about, if any. */
@@ -54,6 +56,8 @@ export type JobProgress = {
   readonly startedAtMs: number;
   /** Estimated remaining time; undefined while unknown. */
   readonly etaMs?: number | undefined;
+  /** Set until the job first reports on its work. Until then, it may still refuse its request. */
+  readonly isPreparing?: boolean | undefined;
   /** What keeps a running job from going on, such as a volume that is offline. */
   readonly waitsFor?: string | undefined;
   /** Problems found since the previous report. */
@@ -61,4 +65,14 @@ export type JobProgress = {
   /** Why the job failed. */
   readonly error?: string | undefined;
   readonly errorCode?: ErrorCode | undefined;
+  readonly errorParts?: ErrorParts | undefined;
+};
+
+/** The parts of an error whose text ends with advice for the command line. */
+export type ErrorParts = {
+  /** What is wrong, and what to do about it. */
+  readonly problem?: string | undefined;
+  readonly advice?: string | undefined;
+  /** What `force` would accept, as full sentences. */
+  readonly losses?: readonly string[] | undefined;
 };

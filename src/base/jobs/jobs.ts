@@ -6,7 +6,7 @@
 import { type CallOptions, raceAbort, throwIfAborted } from '../async/abort.ts';
 import type { Clock } from '../clock.ts';
 import { CopysetError, toCopysetError } from '../errors.ts';
-import type { Finding, JobKind, JobProgress } from './job-progress.ts';
+import type { ErrorParts, Finding, JobKind, JobProgress } from './job-progress.ts';
 
 export type JobWork = (job: JobControl) => Promise<void>;
 
@@ -26,6 +26,7 @@ export type ShownJob = Disposable & Pick<JobControl, 'advance'>;
 export type JobRequest = {
   readonly kind: JobKind;
   readonly volume?: string;
+  readonly volumeName?: string | undefined;
   readonly ofNode?: string;
   readonly bucket?: string;
   readonly unit: JobProgress['unit'];
@@ -35,6 +36,8 @@ export type JobRequest = {
   readonly isDeep?: boolean;
   /** Names the work that the job finds at its start. A running job with another scope cannot stand in for it. */
   readonly scope?: string | undefined;
+  /** Returns further fields for the last report, which every follower gets. */
+  readonly outcome?: () => object;
 };
 
 type Job = {
@@ -49,12 +52,13 @@ type Job = {
   readonly findings: Finding[];
   readonly ended: Promise<void>;
   failure: CopysetError | undefined;
+  wasFollowed?: true;
 };
 
 const followIntervalMs = 500;
 /** A rate that was measured for a shorter time says little about the remaining time. */
 const minMeasuredMs = 3_000;
-/** The number of finished jobs that can still be followed. */
+/** The number of finished jobs that can still be followed. It applies separately to those that had a follower. */
 const maxRemembered = 32;
 /** A failing disk can cause millions of findings. */
 const maxFindings = 10_000;
@@ -90,12 +94,12 @@ export class Jobs {
       (job) => job.progress.state === 'running' && isSame(job.request, request),
     );
     if (same !== undefined) return same.progress.id;
-    const { inBackground: _, isDeep: _isDeep, scope: _scope, ...shown } = request;
+    const { inBackground: _, isDeep: _isDeep, scope: _scope, outcome: _outcome, ...shown } = request;
     this.#started += 1;
     const id = `${request.kind}-${this.#started}`;
     const job: Job = {
       request,
-      progress: { ...shown, id, state: 'running', done: 0, startedAtMs: this.#clock.wallMs() },
+      progress: { ...shown, id, state: 'running', done: 0, isPreparing: true, startedAtMs: this.#clock.wallMs() },
       advancedAtMs: this.#clock.monotonicMs(),
       findings: [],
       ended: Promise.resolve().then(() => this.#run(id, work)),
@@ -125,35 +129,38 @@ export class Jobs {
       if (change.done !== undefined || 'waitsFor' in change) job.advancedAtMs = this.#clock.monotonicMs();
       job.progress = { ...job.progress, ...change };
     };
+    const report = (change: Partial<JobProgress>) => update({ ...change, isPreparing: undefined });
     const control: JobControl = {
       signal: this.#stop.signal,
-      expect: (left) => update({ total: this.#job(id).progress.done + left }),
+      expect: (left) => report({ total: this.#job(id).progress.done + left }),
       advance: (units) => {
         const job = this.#job(id);
-        update({ done: job.progress.done + units });
+        report({ done: job.progress.done + units });
         if (units > 0) job.first ??= { atMs: this.#clock.monotonicMs(), done: units };
       },
       find: (finding) => {
         const { findings } = this.#job(id);
+        report({});
         if (findings.length <= maxFindings) findings.push(findings.length < maxFindings ? finding : furtherFindings);
       },
-      waitFor: (waitsFor) => update({ waitsFor }),
+      waitFor: (waitsFor) => report({ waitsFor }),
     };
     try {
       await work(control);
-      update({ state: 'done' });
+      report({ state: 'done' });
     } catch (error) {
       const failure = toCopysetError(error);
       this.#job(id).failure = failure;
-      update({ state: 'failed', error: failure.message, errorCode: failure.code });
+      update({ state: 'failed', error: failure.message, errorCode: failure.code, errorParts: partsOf(failure) });
     }
     this.#forgetOldest();
   }
 
+  /** Frequent background jobs must not push out a result for which an operator will come back. */
   #forgetOldest(): void {
     const ended = [...this.#jobs.values()].filter(({ progress }) => progress.state !== 'running');
-    for (const { progress } of ended.slice(0, Math.max(0, ended.length - maxRemembered)))
-      this.#jobs.delete(progress.id);
+    for (const group of Map.groupBy(ended, ({ wasFollowed }) => wasFollowed).values())
+      for (const { progress } of group.slice(0, -maxRemembered)) this.#jobs.delete(progress.id);
   }
 
   #job(id: string): Job {
@@ -166,12 +173,14 @@ export class Jobs {
   /** Yields the progress until the job ends, each time with the new findings. */
   async *follow(id: string, options: CallOptions = {}): AsyncGenerator<JobProgress> {
     const job = this.#job(id);
+    job.wasFollowed = true;
     for (let shown = 0; ;) {
       throwIfAborted(options.signal);
       const { progress } = job;
       const findings = job.findings.slice(shown);
       shown += findings.length;
-      yield { ...progress, ...this.#etaOf(job), ...(findings.length > 0 ? { findings } : {}) };
+      const outcome = progress.state === 'running' ? undefined : job.request.outcome?.();
+      yield { ...progress, ...outcome, ...this.#etaOf(job), ...(findings.length > 0 ? { findings } : {}) };
       if (progress.state !== 'running') return;
       await Promise.race([job.ended, this.#clock.sleep(followIntervalMs, options)]);
     }
@@ -196,6 +205,11 @@ export class Jobs {
     this.#stop.abort(new CopysetError('closed', 'the server is stopping'));
     await Promise.all([...this.#jobs.values()].map(({ ended }) => ended));
   }
+}
+
+function partsOf({ details }: CopysetError): ErrorParts | undefined {
+  const { problem, advice, losses } = details as ErrorParts;
+  return (problem ?? losses) === undefined ? undefined : { problem, advice, losses };
 }
 
 function isSame(left: JobRequest, right: JobRequest): boolean {

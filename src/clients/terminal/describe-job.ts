@@ -10,11 +10,16 @@ export function fractionDone({ done, total }: JobProgress): number {
   return total === undefined || total === 0 ? 0 : Math.min(1, done / total);
 }
 
+/** Names a job and its subject, such as `drain of v2`. */
+export function nameOfJob({ kind, volume, volumeName, ofNode, bucket }: JobProgress): string {
+  const subject = volumeName ?? volume ?? ofNode ?? bucket;
+  return subject === undefined ? kind : `${kind} ${kind === 'fork' ? 'into' : 'of'} ${subject}`;
+}
+
 /** Describes a job in one line, such as `drain of v2: 1,200 of 4,800 blocks, 25 %, 12 s left`. */
 export function describeProgress(progress: JobProgress): string {
-  const { kind, volume, ofNode, bucket, state, total, etaMs, error, waitsFor } = progress;
-  const subject = volume ?? ofNode ?? bucket;
-  const name = subject === undefined ? kind : `${kind} ${kind === 'fork' ? 'into' : 'of'} ${subject}`;
+  const { state, total, etaMs, error, waitsFor } = progress;
+  const name = nameOfJob(progress);
   if (state === 'failed') return `${name} failed: ${error ?? 'unknown reason'}`;
   if (state === 'done') return `${name} done: ${amountOf(progress)}`;
   const part = total === undefined || total === 0 ? '' : `, ${Math.floor(fractionDone(progress) * 100)} %`;

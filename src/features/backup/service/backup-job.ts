@@ -18,24 +18,21 @@ export function startJob(jobs: Jobs, request: JobRequest, work: (job: BackupJob)
   const report = (reported: BackupResult) => {
     result = reported;
   };
-  const id = jobs.start(request, (job) => work({ ...job, report }).catch(throwWithAdvice));
-  return {
-    id,
-    follow: async function* (options) {
-      for await (const progress of jobs.follow(id, options))
-        yield progress.state === 'running' ? progress : { ...progress, result };
-    },
-  };
+  const outcome = () => ({ result });
+  const id = jobs.start({ ...request, outcome }, (job) => work({ ...job, report }).catch(throwWithAdvice));
+  return { id, follow: (options) => jobs.follow(id, options) };
 }
 
-/** A job reports no details of its error, so the advice must be part of the message. */
+/** The command line and `status` show only the message of a job's error, so the advice must be part of the message. */
 export function messageOf(thrown: unknown): string {
   const { message, details } = toCopysetError(thrown);
   return typeof details.hint === 'string' ? `${message}; ${details.hint}` : message;
 }
 
 export function throwWithAdvice(cause: unknown): never {
-  throw new CopysetError(toCopysetError(cause).code, messageOf(cause), { cause });
+  const { code, message, details } = toCopysetError(cause);
+  const parts = typeof details.hint === 'string' ? { problem: message, advice: details.hint } : {};
+  throw new CopysetError(code, messageOf(cause), { cause, details: parts });
 }
 
 /** The options with which an operation on a repository reports its progress to a job. */
