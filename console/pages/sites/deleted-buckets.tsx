@@ -8,7 +8,7 @@ import { ActionButton, useParameter } from '../../ui/actions.tsx';
 import { type Column, DataTable, timeOf } from '../../ui/data.tsx';
 import { Named } from '../../ui/named.tsx';
 import { Section } from '../../ui/page.tsx';
-import { UndoDialog } from './undo.tsx';
+import { UndoDialog } from './undo-dialog.tsx';
 
 export function DeletedBuckets({ deleted }: { readonly deleted: readonly DeletedBucket[] }) {
   // A bucket leaves the list as soon as it exists again. Its row must stay, because closing the dialog stops the undo.

@@ -49,7 +49,7 @@ export function SitesPage() {
             <Unreplicated unreplicated={store.unreplicated ?? []} />
             <Conflicts counts={store.conflicts ?? []} />
             <DeletedBuckets deleted={store.deletedBuckets ?? []} />
-            <Undo kept={store.kept ?? []} />
+            <Undo store={store} />
             {group && <Verifications replication={store.replication ?? []} self={group.self} />}
             {group && <Members group={group} />}
             <Targets store={store} />

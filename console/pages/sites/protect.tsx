@@ -8,6 +8,7 @@ import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';
 import { ListNotice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
+import { SilentSites } from './situation.tsx';
 
 type Closable = { readonly onClose: () => void };
 
@@ -54,6 +55,7 @@ function ProtectDialog({ unpaired, onClose }: { readonly unpaired: readonly stri
           ))}
         </Stack>
       </Checkbox.Group>
+      <SilentSites among={sites} consequence="The pair protects nothing until both sites answer." />
       <Text c="dimmed">
         Both sites need the same option <code className="inline-code">arbiter</code>, and the same encryption keys.
       </Text>

@@ -8,6 +8,7 @@ import { callAdmin, useAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { BucketInput } from '../../ui/bucket-input.tsx';
 import { ErrorNotice } from '../../ui/notice.tsx';
+import { SilentSites } from './situation.tsx';
 
 const modes = {
   replicas: ['Replicas', 'Writes are acknowledged here, and reach the other sites a moment later.'],
@@ -64,6 +65,10 @@ export function ReplicateDialog({ group, before, onClose }: Props) {
           ))}
         </Group>
       </Checkbox.Group>
+      <SilentSites
+        among={sites.filter((name) => before?.sites.includes(name) !== true)}
+        consequence="A site can get a new copy only while it answers."
+      />
       <Radio.Group label="Roles" value={mode} onChange={setMode}>
         <Stack gap="xs" mt={6}>
           {Object.entries(modes).map(([value, [label, description]]) => (

@@ -1,30 +1,83 @@
 /** The deleted versions that this site keeps, and the undo of deletes. The section is hidden if there are none. */
-import { Button, Group, Text, TextInput } from '@mantine/core';
-import { useMutation } from '@tanstack/react-query';
+import { Button, Group, Stack, Text } from '@mantine/core';
 import { useState } from 'react';
 import { sh } from '../../../src/base/shell.ts';
 import { counted } from '../../../src/base/text/counted.ts';
-import { describeUndo } from '../../../src/clients/terminal/describe-undo.ts';
 import { printBytes, printCount, printDuration } from '../../../src/clients/terminal/print.ts';
-import {
-  type DeletedBucket,
-  type KeptVersions,
-  printSince,
-  type UndoProgress,
-  type UndoRequest,
-} from '../../../src/contracts/admin/undo-service.ts';
-import { callAdmin, streamAdmin } from '../../api/admin.ts';
-import { useNewSignal } from '../../api/signal.ts';
-import { ActionDialog } from '../../ui/action-dialog.tsx';
-import { ActionButton } from '../../ui/actions.tsx';
+import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { KeptVersions } from '../../../src/contracts/admin/undo-service.ts';
+import { callAdmin } from '../../api/admin.ts';
+import { useCan } from '../../api/session.ts';
+import { ActionDialog, Dialog } from '../../ui/action-dialog.tsx';
+import { ActionButton, useParameter } from '../../ui/actions.tsx';
+import { Command } from '../../ui/command.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Named } from '../../ui/named.tsx';
-import { ErrorNotice, Notice } from '../../ui/notice.tsx';
 import { Section } from '../../ui/page.tsx';
-import { useShowResult } from '../../ui/result.tsx';
 import { Badge } from '../../ui/state.tsx';
+import { UndoDialog } from './undo-dialog.tsx';
 
-export function Undo({ kept }: { readonly kept: readonly KeptVersions[] }) {
+/**
+ * The dialog belongs to no row, because `?action=undo:BUCKET&prefix=PREFIX` must also open it in a site that the
+ * deletes have not reached yet, or in which they were made.
+ */
+export function Undo({ store }: { readonly store: StoreStatus }) {
+  const [action] = useParameter('action');
+  const bucket = /^undo:(.+)$/.exec(action)?.[1];
+  return (
+    <>
+      <KeptSection kept={store.kept ?? []} />
+      {bucket !== undefined && (
+        <ActionButton
+          id={action}
+          label="Undo"
+          applies={false}
+          needs={{ action: 'admin:undoDeletes', bucket }}
+          dialog={(onClose) => <LinkedDialog key={bucket} store={store} bucket={bucket} onClose={onClose} />}
+        />
+      )}
+    </>
+  );
+}
+
+type LinkedProps = { readonly store: StoreStatus; readonly bucket: string; readonly onClose: () => void };
+
+function LinkedDialog({ store, bucket, onClose }: LinkedProps) {
+  const [prefix, setPrefix] = useParameter('prefix');
+  const kept = store.kept?.find((each) => each.bucket === bucket);
+  // The choice is made once, because replacing the dialog would stop its undo.
+  const [keepers] = useState(() => (kept === undefined ? otherKeepers(store, bucket) : []));
+  const close = () => {
+    setPrefix('');
+    onClose();
+  };
+  if (keepers.length === 0)
+    return <UndoDialog bucket={bucket} suggested={prefix === '' ? kept?.massDeletion : { prefix }} onClose={close} />;
+  return (
+    <Dialog title={`Undo deletes in ${bucket}`} onClose={close}>
+      <Stack>
+        <Text>
+          What was deleted in this site is kept by site {keepers.join(' and site ')}. To restore it, open this path in
+          the console of {keepers.length === 1 ? 'that site' : 'one of them'}.
+        </Text>
+        <Command label="path">{`/sites?${new URLSearchParams({ action: `undo:${bucket}`, prefix })}`}</Command>
+        <Group justify="flex-end">
+          <Button onClick={close}>Done</Button>
+        </Group>
+      </Stack>
+    </Dialog>
+  );
+}
+
+/** A site keeps only the versions that other sites have deleted. The list is empty unless this site accepts deletes. */
+function otherKeepers({ group, replication = [] }: StoreStatus, bucket: string): string[] {
+  const status = replication.find((each) => each.bucket === bucket);
+  if (group === undefined || status === undefined) return [];
+  const acceptsDeletes = status.home === group.self || status.writers?.includes(group.self) === true;
+  return acceptsDeletes ? status.sites.filter((site) => site !== group.self) : [];
+}
+
+function KeptSection({ kept }: { readonly kept: readonly KeptVersions[] }) {
   const [first] = kept;
   if (first === undefined) return null;
   const time = printDuration(first.windowMs).replace(/ 0 \w+$/, '');
@@ -61,8 +114,9 @@ const columns: readonly Column<KeptVersions>[] = [
   { head: 'Actions', isHeadHidden: true, right: true, cell: (row) => <Actions {...row} /> },
 ];
 
-function Actions(kept: KeptVersions) {
-  const { bucket, massDeletion } = kept;
+function Actions({ bucket, massDeletion }: KeptVersions) {
+  const [, setAction] = useParameter('action');
+  const canUndo = useCan('admin:undoDeletes', { bucket });
   return (
     <Group gap="xs" justify="flex-end" wrap="nowrap">
       <ActionButton
@@ -83,114 +137,11 @@ function Actions(kept: KeptVersions) {
           </ActionDialog>
         )}
       />
-      <ActionButton
-        id={`undo:${bucket}`}
-        label="Undo"
-        look="small"
-        needs={{ action: 'admin:undoDeletes', bucket }}
-        dialog={(onClose) => <UndoDialog {...kept} onClose={onClose} />}
-      />
-    </Group>
-  );
-}
-
-/** Returns the time in the form of an `<input type="datetime-local">`. */
-function localTime(ms: number): string {
-  return new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
-}
-
-/** `undo` resolves with the result in words. It is aborted when the component disappears. */
-function useUndo(request: UndoRequest) {
-  const [progress, setProgress] = useState<UndoProgress>();
-  const newSignal = useNewSignal();
-  const undo = async (dryRun: boolean) => {
-    let text = '';
-    for await (const report of streamAdmin('undoDeletes', { ...request, dryRun }, newSignal())) {
-      if (!dryRun) setProgress(report);
-      text = [describeUndo(report, { dryRun }), ...(report.notes ?? [])].join(' ');
-    }
-    return text;
-  };
-  return { progress, undo: (dryRun: boolean) => undo(dryRun).finally(() => setProgress(undefined)) };
-}
-
-type DialogProps = Pick<KeptVersions, 'bucket' | 'massDeletion'> & {
-  readonly deleted?: DeletedBucket;
-  readonly onClose: () => void;
-};
-
-export function UndoDialog({ bucket, massDeletion, deleted, onClose }: DialogProps) {
-  const [prefix, setPrefix] = useState(massDeletion?.prefix ?? '');
-  const [suggestedMs] = useState(() => (deleted ?? massDeletion)?.sinceMs ?? Date.now() - 3_600_000);
-  const [since, setSince] = useState(localTime(suggestedMs));
-  const [name, setName] = useState(deleted?.isNameTaken === true ? '' : bucket);
-  const showResult = useShowResult();
-  // The field has only seconds, and another bucket of this name may have been deleted in the same second.
-  const sinceMs = since === localTime(suggestedMs) ? suggestedMs : new Date(since).getTime();
-  const into = name === bucket ? undefined : name;
-  const { progress, undo } = useUndo({ bucket, prefix, sinceMs, into });
-  const preview = useMutation({ mutationFn: () => undo(true) });
-  const change = (set: (text: string) => void, text: string) => {
-    set(text);
-    preview.reset();
-  };
-  const isValid = !Number.isNaN(sinceMs) && name !== '';
-  const time = Number.isNaN(sinceMs) ? 'TIME' : printSince(sinceMs);
-  const flags = into === undefined ? [] : ['--into', into || 'NEW-NAME'];
-  const run = async () => {
-    preview.reset();
-    const text = await undo(false);
-    showResult({ title: `Undo in ${bucket}`, body: <Text>{text}</Text> });
-  };
-  return (
-    <ActionDialog
-      title={deleted ? `Bring back ${bucket}` : `Undo deletes in ${bucket}`}
-      label="Undo"
-      command={sh`copyset undo ${`s3://${bucket}/${prefix}`} --since ${time} ${flags}`}
-      isDisabled={!isValid}
-      run={run}
-      onClose={onClose}
-    >
-      <Text>
-        Every object that was deleted under the prefix since that time is written again, unless it has a newer version.
-        Closing this dialog stops the undo, and another one continues it.
-      </Text>
-      {deleted && <NameInput value={name} onChange={(text) => change(setName, text)} />}
-      <TextInput label="Prefix" value={prefix} onChange={(event) => change(setPrefix, event.currentTarget.value)} />
-      <Group align="flex-end" gap="xs">
-        <TextInput
-          label="Deleted since"
-          type="datetime-local"
-          step={1}
-          flex={1}
-          value={since}
-          onChange={(event) => change(setSince, event.currentTarget.value)}
-        />
-        <Button
-          variant="default"
-          disabled={!isValid || progress !== undefined}
-          loading={preview.isPending}
-          onClick={() => preview.mutate()}
-        >
-          Dry run
+      {canUndo && (
+        <Button variant="default" size="xs" onClick={() => setAction(`undo:${bucket}`)}>
+          Undo
         </Button>
-      </Group>
-      <ErrorNotice error={preview.error} />
-      {preview.data && <Notice>{preview.data}</Notice>}
-      {progress && (
-        <Notice>{`Restored ${printCount(progress.restored)} of ${counted(progress.total, 'version')}.`}</Notice>
       )}
-    </ActionDialog>
-  );
-}
-
-function NameInput({ value, onChange }: { readonly value: string; readonly onChange: (text: string) => void }) {
-  return (
-    <TextInput
-      label="Name"
-      description="Under another name, the bucket keeps only the denials of its policy, and sends no events."
-      value={value}
-      onChange={(event) => onChange(event.currentTarget.value)}
-    />
+    </Group>
   );
 }

@@ -7,6 +7,7 @@ import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { startLocalPair } from '../../features/sites/protected-pair.ts';
 import { startJoinedSites } from '../../support/joined-sites.ts';
 import { needsBrowser, noBrowser, useBrowser } from './browser.ts';
+import { shownCommand } from './pages.ts';
 
 describe.skipIf(noBrowser)(`the undo on the page Sites${needsBrowser}`, () => {
   const browser = useBrowser();
@@ -41,6 +42,39 @@ describe.skipIf(noBrowser)(`the undo on the page Sites${needsBrowser}`, () => {
     await section.getByRole('button', { name: 'Accept' }).click();
     await visit.confirm('Accept');
     await section.getByText('none').waitFor();
+  });
+
+  test('opens by a link in both sites, and repeats its dry run when the home is lost', async () => {
+    await using sites = await startJoinedSites(['east', 'west'], { adminListen: '127.0.0.1:0', volumes: 1 });
+    const { east, west } = sites;
+    const [s3, Bucket] = [east.client(), 'runs'];
+    await s3.createBucket({ Bucket });
+    await east.admin.replicateBucket({ bucket: Bucket, sites: ['west'] });
+    const Objects = [{ Key: 'a & b/1' }, { Key: 'other/1' }];
+    for (const { Key } of Objects) await s3.putObject({ Bucket, Key, Body: 'x' });
+    await expect.poll(async () => (await east.admin.listReplication())[0]?.links[0]?.state).toBe('in-sync');
+    await s3.deleteObjects({ Bucket, Delete: { Objects } });
+
+    const link = `/sites?${new URLSearchParams({ action: 'undo:runs', prefix: 'a & b/' })}`;
+    await using atHome = await browser.open(east.admin, east.server.credentials, link);
+    await atHome.page.getByText('is kept by site west').waitFor();
+    await atHome.review('sites-undo-elsewhere');
+    await using visit = await browser.open(west.admin, west.server.credentials, await shownCommand(atHome));
+    const { page } = visit;
+    expect(await page.getByLabel('Prefix').inputValue()).toBe('a & b/');
+    await page.getByRole('button', { name: 'Dry run' }).click();
+    await page.getByText('Would restore 1 version').waitFor();
+    await east.stop();
+    const warning = page.getByRole('dialog').getByText('needs site east');
+    await warning.waitFor();
+    expect(await warning.textContent()).not.toContain('--');
+    await east.start();
+    await warning.waitFor({ state: 'detached' });
+    await page.getByText('Would restore 1 version').waitFor();
+    await visit.confirm('Undo');
+    await page.getByText('Restored 1 version').waitFor();
+    expect(new URL(page.url()).search).toBe('');
+    expect((await east.client().listObjectsV2({ Bucket })).Contents).toMatchObject([{ Key: 'a & b/1' }]);
   });
 
   test.skipIf(whyNoEtcd())('shows a deleted bucket, and brings it back', async () => {
