@@ -30,14 +30,39 @@ export function isDenied(error: unknown): boolean {
   return error instanceof ApiError && error.status === 403;
 }
 
+/** Whether the request or its response was lost on the way, so that another attempt may well succeed. */
+export function isLost(error: Error): boolean {
+  // A browser throws a TypeError if the connection breaks in the body of a response.
+  if (!(error instanceof ApiError)) return error instanceof TypeError;
+  return error.code === 'unreachable' || error.code === 'closed';
+}
+
+/** Replaces an error of the browser, whose text differs between browsers and helps nobody. Others stay as they are. */
+export function inPlainWords(error: Error): Error {
+  if (error.name === 'TimeoutError')
+    return new ApiError(0, 'timeout', 'The server does not answer in time', 'it may be busy or stopped; try again');
+  if (![DOMException, TypeError, SyntaxError, RangeError].some((kind) => error instanceof kind)) return error;
+  const hint = 'check your connection to the server, and reload the page';
+  return new ApiError(0, 'unknown', 'The browser could not finish this', hint);
+}
+
+function unreachable(status: number): ApiError {
+  return new ApiError(
+    status,
+    'unreachable',
+    'The server does not answer',
+    'check that it runs and that you can reach it',
+  );
+}
+
 /** The window gets this event when a request finds that the session has ended. */
 export const sessionEnded = 'copyset:session-ended';
 
 /** Like `fetch`, but rejects with an `ApiError` if the server does not answer. */
 export async function send(url: string, init: RequestInit = {}): Promise<Response> {
   const response = await fetch(url, init).catch((error: unknown) => {
-    if (init.signal?.aborted && init.signal.reason?.name !== 'TimeoutError') throw error;
-    throw new ApiError(0, 'unreachable', 'The server does not answer', 'check that it runs and that you can reach it');
+    if (!init.signal?.aborted) throw unreachable(0);
+    throw init.signal.reason?.name === 'TimeoutError' ? inPlainWords(init.signal.reason) : error;
   });
   if (response.status === 401) window.dispatchEvent(new Event(sessionEnded));
   return response;
@@ -53,9 +78,10 @@ export async function post(path: string, input: unknown, signal?: AbortSignal): 
 
 export async function errorOf(response: Response): Promise<ApiError> {
   const { error } = (await response.json().catch(() => ({}))) as { readonly error?: WireError };
-  return error === undefined
-    ? new ApiError(response.status, 'unknown', `The server answered with status ${response.status}`)
-    : fromWire(response.status, error);
+  if (error !== undefined) return fromWire(response.status, error);
+  // A proxy answers with these if it cannot reach the server.
+  if ([502, 503, 504].includes(response.status)) return unreachable(response.status);
+  return new ApiError(response.status, 'unknown', `The server answered with status ${response.status}`);
 }
 
 export function fromWire(status: number, error: WireError): ApiError {

@@ -18,10 +18,20 @@ export function useSession(): Session {
   return use(SessionContext) as Session;
 }
 
+const timeoutMs = 15_000;
+
+/** Without the session and the permissions, menus and buttons are missing. So they are asked for until they arrive. */
+const untilAnswered = {
+  refetchInterval: ({ state }: { readonly state: { readonly error: unknown } }) => state.error !== null && 1000,
+};
+
 export const sessionQuery = queryOptions({
+  ...untilAnswered,
   queryKey: ['session'],
   queryFn: async ({ signal }) => {
-    const response = await send(consolePaths.session, { signal });
+    const response = await send(consolePaths.session, {
+      signal: AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]),
+    });
     if (!response.ok) throw await errorOf(response);
     return (await response.json()) as Session | SignedOut;
   },
@@ -47,7 +57,7 @@ function createPermissionBatcher(): (permission: Permission) => Promise<boolean>
   const ask = async (asked: readonly Permission[]) => {
     await new Promise((resolve) => setTimeout(resolve));
     if (open?.asked === asked) open = undefined;
-    return (await (await post(consolePaths.permissions, asked)).json()) as boolean[];
+    return (await (await post(consolePaths.permissions, asked, AbortSignal.timeout(timeoutMs))).json()) as boolean[];
   };
   return async (permission) => {
     if (open === undefined || open.asked.length === maxPermissionsPerRequest) {
@@ -62,7 +72,14 @@ function createPermissionBatcher(): (permission: Permission) => Promise<boolean>
 const checkPermission = createPermissionBatcher();
 
 const permissionQuery = (permission: Permission) =>
-  queryOptions({ queryKey: ['can', permission], queryFn: () => checkPermission(permission), staleTime: 30_000 });
+  queryOptions({
+    ...untilAnswered,
+    queryKey: ['can', permission],
+    queryFn: () => checkPermission(permission),
+    staleTime: 30_000,
+    // A query that waits for a permission is repeated itself, and the attempts would multiply.
+    retry: false,
+  });
 
 export function can(permission: Permission): Promise<boolean> {
   return queryClient.fetchQuery(permissionQuery(permission));

@@ -1,11 +1,11 @@
 /** The menu beside every page. */
 import { ActionIcon, Box, Group, Text, useComputedColorScheme, useMantineColorScheme } from '@mantine/core';
 import { useDidUpdate } from '@mantine/hooks';
-import { useMutation } from '@tanstack/react-query';
 import { LogOut, Moon, Sun } from 'lucide-react';
 import { Suspense, useRef } from 'react';
 import { Link, useLocation } from 'wouter';
 import { useStatus } from '../api/admin.ts';
+import { useChange } from '../api/change.ts';
 import { signOut, useCan, useSession } from '../api/session.ts';
 import { ErrorNotice } from '../ui/notice.tsx';
 import { Brand } from './brand.tsx';
@@ -69,7 +69,7 @@ function Account() {
   const { name, version } = useSession();
   const { setColorScheme } = useMantineColorScheme();
   const other = useComputedColorScheme() === 'dark' ? 'light' : 'dark';
-  const leaving = useMutation({ mutationFn: signOut });
+  const leaving = useChange(signOut);
   const button = (label: string) => ({
     'aria-label': label,
     title: label,
@@ -92,7 +92,7 @@ function Account() {
         <ActionIcon {...button(`Use the ${other} theme`)} onClick={() => setColorScheme(other)}>
           {other === 'dark' ? <Moon size={16} /> : <Sun size={16} />}
         </ActionIcon>
-        <ActionIcon {...button('Sign out')} onClick={() => leaving.mutate()}>
+        <ActionIcon {...button('Sign out')} onClick={() => leaving.start()}>
           <LogOut size={16} />
         </ActionIcon>
       </Group>

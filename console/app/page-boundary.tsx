@@ -2,6 +2,7 @@ import { Button } from '@mantine/core';
 import { TriangleAlert } from 'lucide-react';
 import { Component, type ReactNode } from 'react';
 import { Empty } from '../ui/empty.tsx';
+import { describeError } from '../ui/notice.tsx';
 import { Page } from '../ui/page.tsx';
 
 type State = { readonly error?: Error };
@@ -20,7 +21,7 @@ export class PageBoundary extends Component<{ readonly children: ReactNode }, St
     return (
       <Page title="This page cannot be shown">
         <Empty icon={TriangleAlert} title="The server may have been stopped or upgraded" action={reload}>
-          {this.state.error.message}
+          {describeError(this.state.error)}
         </Empty>
       </Page>
     );

@@ -1,7 +1,7 @@
 import { Button, Center, Divider, Stack, Text, TextInput, Title } from '@mantine/core';
-import { useMutation } from '@tanstack/react-query';
 import type { SubmitEvent } from 'react';
 import { consolePaths, type SignOnError } from '../../src/contracts/admin/console-contract.ts';
+import { useChange } from '../api/change.ts';
 import { signIn } from '../api/session.ts';
 import { ErrorNotice, Notice } from '../ui/notice.tsx';
 import { Prose } from '../ui/prose.tsx';
@@ -22,20 +22,20 @@ const signOnErrors = new Map<string | null, string>(
 );
 
 export function SignInPage({ hasSingleSignOn, error }: Props) {
-  const attempt = useMutation({ mutationFn: signIn, gcTime: 0 });
+  const attempt = useChange(signIn);
   const submit = (event: SubmitEvent<HTMLFormElement>) => {
     event.preventDefault();
     const form = new FormData(event.currentTarget);
     const field = (name: string) => (form.get(name) as string).trim();
-    attempt.mutate({ accessKeyId: field('accessKeyId'), secretAccessKey: field('secretAccessKey') });
+    attempt.start({ accessKeyId: field('accessKeyId'), secretAccessKey: field('secretAccessKey') });
   };
   const next = new URLSearchParams({ next: location.pathname + location.search });
   const signOnError = signOnErrors.get(new URLSearchParams(location.search).get('error'));
   return (
     <Center component="main" mih="100vh" p="md">
       <title>Sign in · Copyset</title>
-      <form onSubmit={submit} method="post">
-        <Stack className="card" w={380} maw="100%" p="xl">
+      <form onSubmit={submit} method="post" style={{ flex: '0 1 380px', minWidth: 0 }}>
+        <Stack className="card" p="xl">
           <Brand />
           <Title order={1} size="1.25rem">
             Sign in

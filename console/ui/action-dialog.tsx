@@ -1,6 +1,6 @@
 import { Button, Checkbox, Group, Modal, Stack, Text, TextInput } from '@mantine/core';
-import { useMutation } from '@tanstack/react-query';
 import { type ReactNode, type SubmitEvent, useEffect, useState } from 'react';
+import { useChange } from '../api/change.ts';
 import { refresh } from '../api/query-client.ts';
 import { NeedsForce } from '../api/request.ts';
 import { Command } from './command.tsx';
@@ -47,7 +47,13 @@ export function ActionDialog({
   const [lastRefusal, setRefusal] = useState<Refusal>();
   // The losses are those of one command. If the user changes the form, the server must be asked again without force.
   const refusal = lastRefusal?.command === command ? lastRefusal : undefined;
-  const action = useMutation({ mutationFn: run, gcTime: 0, onSettled: () => void refresh() });
+  const action = useChange(async (force: boolean) => {
+    try {
+      await run({ force });
+    } finally {
+      void refresh();
+    }
+  });
   const isDestructive = confirmName !== undefined;
   const isReady = !isDisabled && (!isDestructive || typed === confirmName) && refusal?.isAccepted !== false;
   const onError = (error: Error) => {
@@ -56,7 +62,7 @@ export function ActionDialog({
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
     event.stopPropagation();
-    if (isReady && !action.isPending) action.mutate({ force: refusal !== undefined }, { onSuccess: onClose, onError });
+    if (isReady) action.start(refusal !== undefined, { onSuccess: onClose, onError });
   };
   return (
     <Dialog title={title} onClose={onClose} isWide={isWide}>

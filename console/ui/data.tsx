@@ -9,7 +9,7 @@ export type Column<Row> = {
   readonly cell: (row: Row) => ReactNode;
   /** Numbers and buttons are aligned to the right. */
   readonly right?: boolean;
-  /** Only screen readers get the head of a column with buttons. */
+  /** Marks the column with the buttons, which stays on the screen. Only screen readers get its head. */
   readonly isHeadHidden?: boolean;
 };
 
@@ -26,12 +26,12 @@ const rowsPerStep = 1000;
 export function DataTable<Row>({ label, columns, rows, keyOf }: TableProps<Row>) {
   const [shown, setShown] = useState(rowsPerStep);
   return (
-    <div style={{ overflowX: 'auto', position: 'relative' }}>
+    <div className="data-table">
       <Table aria-label={label}>
         <Table.Thead>
           <Table.Tr>
             {columns.map(({ head, right, isHeadHidden }) => (
-              <Table.Th key={head} ta={right ? 'right' : 'left'}>
+              <Table.Th key={head} mod={{ right, buttons: isHeadHidden }}>
                 {isHeadHidden ? <VisuallyHidden>{head}</VisuallyHidden> : head}
               </Table.Th>
             ))}
@@ -40,8 +40,8 @@ export function DataTable<Row>({ label, columns, rows, keyOf }: TableProps<Row>)
         <Table.Tbody>
           {rows.slice(0, shown).map((row) => (
             <Table.Tr key={keyOf(row)}>
-              {columns.map(({ head, cell, right }) => (
-                <Table.Td key={head} ta={right ? 'right' : 'left'} style={right ? { whiteSpace: 'nowrap' } : {}}>
+              {columns.map(({ head, cell, right, isHeadHidden }) => (
+                <Table.Td key={head} mod={{ head, right, buttons: isHeadHidden }}>
                   {cell(row)}
                 </Table.Td>
               ))}

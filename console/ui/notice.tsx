@@ -1,7 +1,7 @@
 import { List, Text } from '@mantine/core';
 import { CircleAlert, CircleCheck, Info, TriangleAlert } from 'lucide-react';
 import type { ReactNode } from 'react';
-import { ApiError } from '../api/request.ts';
+import { ApiError, inPlainWords } from '../api/request.ts';
 import { Prose, sentence } from './prose.tsx';
 import type { Tone } from './state.tsx';
 
@@ -40,13 +40,19 @@ export function ListNotice({ tone, title, items }: ListProps) {
   );
 }
 
+/** Says in full sentences what went wrong and what to do. Backticks mark code. */
+export function describeError(thrown: Error): string {
+  const error = inPlainWords(thrown);
+  const hint = error instanceof ApiError && error.hint !== undefined ? ` ${sentence(error.hint)}` : '';
+  return sentence(error.message) + hint;
+}
+
 /** Says what went wrong and what to do. Shows nothing if there is no error. */
 export function ErrorNotice({ error }: { readonly error: unknown }) {
   if (!(error instanceof Error)) return null;
-  const hint = error instanceof ApiError && error.hint !== undefined ? ` ${sentence(error.hint)}` : '';
   return (
     <div role="alert">
-      <Notice tone="bad">{sentence(error.message) + hint}</Notice>
+      <Notice tone="bad">{describeError(error)}</Notice>
     </div>
   );
 }

@@ -1,7 +1,6 @@
 /** Tells the user that other sites may still honor a revoked key, role, site or edge. */
 import { ApiError } from '../../api/request.ts';
-import { Notice } from '../../ui/notice.tsx';
-import { sentence } from '../../ui/prose.tsx';
+import { describeError, Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
 
 /**
@@ -12,7 +11,9 @@ export function useUnconfirmed(): (error: unknown) => void {
   const showResult = useShowResult();
   return (error) => {
     if (!(error instanceof ApiError) || error.code !== 'site.unreachable') throw error;
-    const text = [error.message, error.hint ?? []].flat().map(sentence).join(' ');
-    showResult({ title: 'Not all sites have confirmed this', body: <Notice tone="warn">{text}</Notice> });
+    showResult({
+      title: 'Not all sites have confirmed this',
+      body: <Notice tone="warn">{describeError(error)}</Notice>,
+    });
   };
 }

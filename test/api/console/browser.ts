@@ -9,7 +9,7 @@
  *       await visit.review('storage');
  *     });
  *
- * Set CONSOLE_SCREENSHOTS to a directory to get a picture of every reviewed page in both themes.
+ * Set CONSOLE_SCREENSHOTS to a directory to get a picture of every reviewed page in both themes, wide and narrow.
  */
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
@@ -28,6 +28,25 @@ const executablePath = (process.env.PATH ?? '')
     ['chromium-headless-shell', 'chromium', 'chromium-browser', 'google-chrome'].map((name) => join(directory, name)),
   )
   .find((path) => existsSync(path));
+
+const narrow = { width: 390, height: 800 };
+
+/** A script that lists what reaches beyond the sides of the screen. */
+const findOverflows = `(() => {
+  const isOutside = (element) => {
+    const { left, right, width } = element.getBoundingClientRect();
+    return width > 0 && (left < 0 || right > innerWidth + 0.5);
+  };
+  const nameOf = (element) => element.ariaLabel ?? element.textContent.slice(0, 60);
+  const frames = [document.documentElement, ...document.querySelectorAll('[role=dialog]')];
+  const buttons = document.querySelectorAll('td :is(button, .mantine-Button-root, .mantine-ActionIcon-root)');
+  return [
+    ...frames
+      .filter((frame) => frame.scrollWidth > frame.clientWidth)
+      .map((frame) => 'scrolls sideways: ' + nameOf([...frame.querySelectorAll('*')].findLast(isOutside) ?? frame)),
+    ...[...buttons].filter(isOutside).map((button) => 'off the screen: ' + nameOf(button)),
+  ];
+})()`;
 
 export const noBrowser = executablePath === undefined;
 
@@ -108,19 +127,15 @@ export class Visit implements AsyncDisposable {
     await button.waitFor({ state: 'detached' });
   }
 
-  /** Expects that axe finds no violation of WCAG AA in either theme. `name` is for the screenshots. */
+  /**
+   * Expects that axe finds no violation of WCAG AA in either theme, and that the page and the buttons of its rows fit
+   * the screen of a phone. `name` is for the screenshots.
+   */
   async review(name: string): Promise<void> {
     await this.page.getByRole('status', { name: 'Loading' }).first().waitFor({ state: 'detached' });
     for (const colorScheme of ['dark', 'light'] as const) {
-      await this.page.emulateMedia({ colorScheme });
-      await this.page.locator(`html[data-mantine-color-scheme=${colorScheme}]`).waitFor();
-      const isFading = 'document.getAnimations().some((each) => each instanceof CSSTransition)';
-      await expect.poll(() => this.page.evaluate(isFading)).toBe(false);
-      const directory = process.env.CONSOLE_SCREENSHOTS;
-      if (directory) {
-        const fullPage = (await this.page.getByRole('dialog').count()) === 0;
-        await this.page.screenshot({ path: join(directory, `${name}-${colorScheme}.png`), fullPage, caret: 'initial' });
-      }
+      await this.#useTheme(colorScheme);
+      await this.#photograph(name, colorScheme);
       // Only the colors differ between the themes, and the other rules take most of the time.
       const axe = new AxeBuilder({ page: this.page }).setLegacyMode();
       if (colorScheme === 'dark') axe.withRules(['color-contrast']);
@@ -130,6 +145,31 @@ export class Visit implements AsyncDisposable {
       );
       expect(found, `${name} in the ${colorScheme} theme`).toEqual([]);
     }
+    await this.#reviewNarrow(name);
+  }
+
+  async #reviewNarrow(name: string): Promise<void> {
+    const before = this.page.viewportSize() ?? narrow;
+    await this.page.setViewportSize(narrow);
+    for (const colorScheme of ['dark', 'light'] as const) await this.#photograph(`${name}-narrow`, colorScheme);
+    const message = `${name} at ${narrow.width} px`;
+    await expect.poll(() => this.page.evaluate(findOverflows), { message, timeout: 5000 }).toEqual([]);
+    await this.page.setViewportSize(before);
+  }
+
+  async #useTheme(colorScheme: 'dark' | 'light'): Promise<void> {
+    await this.page.emulateMedia({ colorScheme });
+    await this.page.locator(`html[data-mantine-color-scheme=${colorScheme}]`).waitFor();
+    const isFading = 'document.getAnimations().some((each) => each instanceof CSSTransition)';
+    await expect.poll(() => this.page.evaluate(isFading)).toBe(false);
+  }
+
+  async #photograph(name: string, colorScheme: 'dark' | 'light'): Promise<void> {
+    const directory = process.env.CONSOLE_SCREENSHOTS;
+    if (!directory) return;
+    await this.#useTheme(colorScheme);
+    const fullPage = (await this.page.getByRole('dialog').count()) === 0;
+    await this.page.screenshot({ path: join(directory, `${name}-${colorScheme}.png`), fullPage, caret: 'initial' });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
