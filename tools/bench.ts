@@ -6,10 +6,10 @@ import { root } from './process.ts';
 
 const benchmarks = {
   cluster: 'Measures how a site scales, and compares it with other clusters.',
+  'cold-move': 'Measures how fast objects move to a cold placement, and how that delays small requests.',
   commands: 'Times the commands beside mc and s5cmd, and a data set for PyTorch beside boto3.',
   features: 'Times all other features through each interface, with a small and a ten times larger input.',
   fleet: 'Measures how long many edges need to load one model.',
-  'cold-move': 'Measures how fast objects move to a cold placement, and how that delays small requests.',
   'hub-upload': 'Measures how the time and the records of `hf upload` grow with the number of files.',
   'large-store': 'Compares the costs in a store of millions of objects with those in a small one.',
   migration: 'Measures the first start on a large store of an earlier release.',

@@ -940,7 +940,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Another site may be unable to read its copies of cold objects."
-          description: "Reconnect or replace the volumes that `copyset status` names there."
+          description: "Reconnect or replace the cold volumes of that site."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#replicationcold_failed
 
       - alert: CopysetReplicationBacklogLarge

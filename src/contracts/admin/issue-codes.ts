@@ -410,7 +410,7 @@ export const issueCodes = {
   ),
   'replication.cold_failed': problem(
     'Another site may be unable to read its copies of cold objects.',
-    'Reconnect or replace the volumes that `copyset status` names there.',
+    'Reconnect or replace the cold volumes of that site.',
     { after: '5m', see: 'cold-placement.md#sites-backups-and-forks' },
   ),
   'replication.backlog_large': warning(
