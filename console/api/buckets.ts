@@ -1,10 +1,11 @@
 /** Buckets and their settings. The documents of S3 have the form in which the AWS CLI prints them. */
 import type { UseQueryResult } from '@tanstack/react-query';
 import type { BucketStatus } from '../../src/contracts/admin/contract.ts';
-import { useAdmin } from './admin.ts';
+import { callAdmin, useAdmin } from './admin.ts';
 import type { Tag } from './objects.ts';
 import { ApiError } from './request.ts';
 import { isMissing, s3, useS3 } from './s3.ts';
+import { useUnchangedCheck } from './unchanged.ts';
 import { fromXml, parseXml, toXml } from './xml.ts';
 
 /** The first buckets with the prefix. The server counts large ones in the background, so asking often is cheap. */
@@ -15,6 +16,15 @@ export function useBuckets(prefix: string, limit: number): UseQueryResult<readon
 /** Undefined while it is loaded, and for a user who may not call `listBuckets`. */
 export function useBucket(name: string): BucketStatus | undefined {
   return useBuckets(name, 1).data?.find((bucket) => bucket.name === name);
+}
+
+/** Like `useUnchangedCheck`, for the setting that `pick` takes from the status of a bucket. */
+export function useUnchangedSetting(bucket: string, pick: (status: BucketStatus) => unknown): () => Promise<void> {
+  const shown = useBucket(bucket);
+  return useUnchangedCheck(shown && pick(shown), async () => {
+    const [status] = await callAdmin('listBuckets', { withoutCounting: true, prefix: bucket, limit: 1 });
+    return status?.name === bucket ? pick(status) : null;
+  });
 }
 
 type LifecycleFilter = {

@@ -20,13 +20,7 @@ export function useSession(): Session {
 
 const timeoutMs = 15_000;
 
-/** Without the session and the permissions, menus and buttons are missing. So they are asked for until they arrive. */
-const untilAnswered = {
-  refetchInterval: ({ state }: { readonly state: { readonly error: unknown } }) => state.error !== null && 1000,
-};
-
 export const sessionQuery = queryOptions({
-  ...untilAnswered,
   queryKey: ['session'],
   queryFn: async ({ signal }) => {
     const response = await send(consolePaths.session, {
@@ -73,10 +67,11 @@ const checkPermission = createPermissionBatcher();
 
 const permissionQuery = (permission: Permission) =>
   queryOptions({
-    ...untilAnswered,
     queryKey: ['can', permission],
     queryFn: () => checkPermission(permission),
     staleTime: 30_000,
+    // Without the answer, menu entries and buttons would be missing, and nothing would say so.
+    refetchInterval: ({ state }) => state.error !== null && 1000,
     // A query that waits for a permission is repeated itself, and the attempts would multiply.
     retry: false,
   });

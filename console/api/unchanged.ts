@@ -3,8 +3,8 @@ import { ApiError } from './request.ts';
 
 /**
  * A form that replaces a whole document would undo what others have changed since the page loaded it. This returns a
- * check to run before saving, which rejects unless `load` still returns what was `shown` when the form opened. S3 has
- * no conditional write for these documents, so a change between the check and the write is still overwritten.
+ * check to run before saving, which rejects unless `load` still returns what was `shown` when the form opened. Neither
+ * API has a conditional write for these, so a change between the check and the write is still overwritten.
  */
 export function useUnchangedCheck<Value>(shown: Value, load: () => Promise<Value>): () => Promise<void> {
   const [before] = useState(() => JSON.stringify(shown));

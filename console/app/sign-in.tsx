@@ -1,13 +1,20 @@
 import { Button, Center, Divider, Stack, Text, TextInput, Title } from '@mantine/core';
 import type { SubmitEvent } from 'react';
-import { consolePaths, type SignOnError } from '../../src/contracts/admin/console-contract.ts';
+import { consolePaths, type SessionEnd, type SignOnError } from '../../src/contracts/admin/console-contract.ts';
 import { useChange } from '../api/change.ts';
 import { signIn } from '../api/session.ts';
 import { ErrorNotice, Notice } from '../ui/notice.tsx';
 import { Prose } from '../ui/prose.tsx';
 import { Brand } from './brand.tsx';
 
-type Props = { readonly hasSingleSignOn: boolean; readonly error: unknown };
+type Props = { readonly hasSingleSignOn: boolean; readonly ended: SessionEnd | undefined; readonly error: unknown };
+
+const sessionEnds: Readonly<Record<SessionEnd, string>> = {
+  expired: 'Your session has expired. Sign in again.',
+  revoked: 'Your session has ended, because your key or role was disabled, deleted, replaced or signed out.',
+  signed_out: 'You have signed out, perhaps in another tab.',
+  unconfirmed: 'The catalog does not answer, so your session cannot be checked. The root key can still sign in.',
+};
 
 const signOnErrors = new Map<string | null, string>(
   Object.entries({
@@ -21,7 +28,7 @@ const signOnErrors = new Map<string | null, string>(
   } satisfies Record<SignOnError, string>),
 );
 
-export function SignInPage({ hasSingleSignOn, error }: Props) {
+export function SignInPage({ hasSingleSignOn, ended, error }: Props) {
   const attempt = useChange(signIn);
   const submit = (event: SubmitEvent<HTMLFormElement>) => {
     event.preventDefault();
@@ -31,6 +38,7 @@ export function SignInPage({ hasSingleSignOn, error }: Props) {
   };
   const next = new URLSearchParams({ next: location.pathname + location.search });
   const signOnError = signOnErrors.get(new URLSearchParams(location.search).get('error'));
+  const reason = signOnError ?? (ended && !error ? sessionEnds[ended] : undefined);
   return (
     <Center component="main" mih="100vh" p="md">
       <title>Sign in · Copyset</title>
@@ -41,9 +49,9 @@ export function SignInPage({ hasSingleSignOn, error }: Props) {
             Sign in
           </Title>
           <ErrorNotice error={attempt.error ?? error} />
-          {signOnError !== undefined && attempt.isIdle && (
+          {reason !== undefined && attempt.isIdle && (
             <div role="alert">
-              <Notice tone="bad">{signOnError}</Notice>
+              <Notice tone={signOnError ? 'bad' : 'warn'}>{reason}</Notice>
             </div>
           )}
           {hasSingleSignOn && (

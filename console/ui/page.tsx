@@ -1,6 +1,7 @@
 /** The parts that give all pages the same layout. */
 import { Box, Group, Stack, Text, Title } from '@mantine/core';
 import { type ReactNode, useId } from 'react';
+import { useStatus } from '../api/admin.ts';
 
 type Heading = {
   readonly title: string;
@@ -14,7 +15,7 @@ type Heading = {
 export function Page({ title, description, actions, above, children }: Heading & { readonly above?: ReactNode }) {
   return (
     <Stack gap="lg">
-      <title>{`${title} · Copyset`}</title>
+      <TabTitle title={title} />
       <Group justify="space-between" align="flex-end">
         <Stack gap={4} miw={0}>
           {above}
@@ -28,6 +29,12 @@ export function Page({ title, description, actions, above, children }: Heading &
       {children}
     </Stack>
   );
+}
+
+/** The site comes first, because a narrow tab shows only the start of its title. */
+function TabTitle({ title }: Pick<Heading, 'title'>) {
+  const site = useStatus().data?.group?.self;
+  return <title>{[site, title, 'Copyset'].filter(Boolean).join(' · ')}</title>;
 }
 
 /** A card with a title. Tests find it as the region with that name. With `isFlush`, a table reaches its edges. */

@@ -9,6 +9,7 @@ import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { Command } from '../../ui/command.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
+import { useUnchangedFields } from './holder.ts';
 import { PolicyEditor, usePolicyDraft } from './policy-editor.tsx';
 import { useUnconfirmed } from './unconfirmed.tsx';
 
@@ -76,7 +77,9 @@ function Secret({ accessKeyId, secretAccessKey }: Readonly<Record<'accessKeyId' 
   );
 }
 
-export function PolicyDialog({ accessKey: { accessKeyId, name, policy }, onClose }: Props) {
+export function PolicyDialog({ accessKey, onClose }: Props) {
+  const { accessKeyId, name, policy } = accessKey;
+  const checkUnchanged = useUnchangedFields(accessKey, ['policy']);
   const draft = usePolicyDraft(policy);
   return (
     <ActionDialog
@@ -85,7 +88,7 @@ export function PolicyDialog({ accessKey: { accessKeyId, name, policy }, onClose
       command={draft.addTo(sh`copyset key set ${accessKeyId}`)}
       isDisabled={!draft.isComplete}
       isWide
-      run={() => callAdmin('setKey', { accessKeyId, policy: draft.policy })}
+      run={() => checkUnchanged().then(() => callAdmin('setKey', { accessKeyId, policy: draft.policy }))}
       onClose={onClose}
     >
       <PolicyEditor {...draft} />

@@ -5,14 +5,10 @@ import { sh } from '../../../src/base/shell.ts';
 import type { TeamLimits } from '../../../src/base/teams/team.ts';
 import { MiB } from '../../../src/base/units.ts';
 import { describeLimits } from '../../../src/clients/terminal/describe-limits.ts';
-import type { AccessKeyStatus } from '../../../src/contracts/admin/contract.ts';
-import type { RoleStatus } from '../../../src/contracts/admin/role-service.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import type { Action } from '../../ui/actions.tsx';
-
-/** A role, or a key that has no parent. */
-export type LimitHolder = AccessKeyStatus | RoleStatus;
+import { type Holder, isKey, useUnchangedFields } from './holder.ts';
 
 const fields = [
   { limit: 'requests', input: 'maxRequests', flag: '--max-requests', label: 'Requests/s', unit: 1 },
@@ -20,11 +16,7 @@ const fields = [
   { limit: 'writeBytes', input: 'maxWriteBytes', flag: '--max-write', label: 'Writes in MiB/s', unit: MiB },
 ] as const;
 
-function isKey(holder: LimitHolder): holder is AccessKeyStatus {
-  return 'accessKeyId' in holder;
-}
-
-export function teamOf(holder: LimitHolder): string {
+export function teamOf(holder: Holder): string {
   return `${isKey(holder) ? 'user' : 'role'}:${holder.name}`;
 }
 
@@ -32,7 +24,8 @@ export function Limits({ limits }: { readonly limits: TeamLimits | undefined }) 
   return limits === undefined ? <Text c="dimmed">none</Text> : <Text>{describeLimits(limits)}</Text>;
 }
 
-export function limitAction(holder: LimitHolder, place: Pick<Action, 'id' | 'applies'>): Action {
+/** `holder` is a role, or a key that has no parent. */
+export function limitAction(holder: Holder, place: Pick<Action, 'id' | 'applies'>): Action {
   return {
     ...place,
     label: 'Change the limits',
@@ -42,28 +35,30 @@ export function limitAction(holder: LimitHolder, place: Pick<Action, 'id' | 'app
 }
 
 /** The dialog sends only the fields that the user has edited, so it neither rounds nor overwrites the others. */
-function LimitsDialog({ holder, onClose }: { readonly holder: LimitHolder; readonly onClose: () => void }) {
+function LimitsDialog({ holder, onClose }: { readonly holder: Holder; readonly onClose: () => void }) {
   const [edited, setEdited] = useState<Partial<Record<keyof TeamLimits, number | string>>>({});
   // The admin API takes 0 for no limit, but somebody who types 0 may well mean the opposite.
-  const isTooLow = (value: number | string = '') => value !== '' && !(Number(value) >= 1);
+  const isWrong = (value: number | string = '') => value !== '' && !(Number(value) >= 1 && Number(value) <= 1e6);
   const changes = fields
-    .filter(({ limit }) => edited[limit] !== undefined && !isTooLow(edited[limit]))
+    .filter(({ limit }) => edited[limit] !== undefined && !isWrong(edited[limit]))
     .map((field) => ({ ...field, rate: Math.round(Number(edited[field.limit]) * field.unit) }));
   const rates = Object.fromEntries(changes.map(({ input, rate }) => [input, rate]));
   const command = [
     isKey(holder) ? sh`copyset key set ${holder.accessKeyId}` : sh`copyset role set ${holder.name}`,
     ...changes.map(({ flag, rate, unit }) => `${flag} ${printRate(rate, unit)}`),
   ];
-  const run = () =>
-    isKey(holder)
-      ? callAdmin('setKey', { accessKeyId: holder.accessKeyId, ...rates })
-      : callAdmin('setRole', { name: holder.name, ...rates });
+  const checkUnchanged = useUnchangedFields(holder, ['limits']);
+  const run = async () => {
+    await checkUnchanged();
+    if (isKey(holder)) await callAdmin('setKey', { accessKeyId: holder.accessKeyId, ...rates });
+    else await callAdmin('setRole', { name: holder.name, ...rates });
+  };
   return (
     <ActionDialog
       title={`Change the limits of ${teamOf(holder)}`}
       label="Save"
       command={command.join(' ')}
-      isDisabled={changes.length === 0 || Object.values(edited).some(isTooLow)}
+      isDisabled={changes.length === 0 || Object.values(edited).some(isWrong)}
       {...{ run, onClose }}
     >
       <Text>
@@ -78,7 +73,7 @@ function LimitsDialog({ holder, onClose }: { readonly holder: LimitHolder; reado
             placeholder="No limit"
             value={edited[limit] ?? ((holder.limits?.[limit] ?? 0) / unit || '')}
             onChange={(value) => setEdited({ ...edited, [limit]: value })}
-            error={isTooLow(edited[limit]) && 'The lowest limit is 1.'}
+            error={isWrong(edited[limit]) && 'Enter 1 to 1,000,000.'}
             decimalScale={unit === MiB ? 2 : 0}
             allowNegative={false}
             hideControls

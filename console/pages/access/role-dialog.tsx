@@ -5,6 +5,7 @@ import { sh, withFlags } from '../../../src/base/shell.ts';
 import type { RoleStatus } from '../../../src/contracts/admin/role-service.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
+import { useUnchangedFields } from './holder.ts';
 import { PolicyEditor, usePolicyDraft } from './policy-editor.tsx';
 
 const linesOf = (text: string) => text.split('\n').flatMap((line) => line.trim() || []);
@@ -27,6 +28,7 @@ export function RoleDialog({ before, onClose }: { readonly before?: RoleStatus; 
   const [issuer, setIssuer] = useInputState(before?.issuer ?? '');
   const [audiences, setAudiences] = useInputState(before?.audiences.join('\n') ?? '');
   const draft = usePolicyDraft(before?.policy);
+  const checkUnchanged = useUnchangedFields(before, ['policy', 'groups', 'subjects', 'issuer', 'audiences']);
   const lists = { groups: linesOf(groups), subjects: linesOf(subjects), audiences: linesOf(audiences) };
   const input = { name, policy: draft.policy, ...lists, ...(issuer && { issuer }) };
   const command = withFlags(
@@ -41,7 +43,7 @@ export function RoleDialog({ before, onClose }: { readonly before?: RoleStatus; 
       command={draft.addTo(command)}
       isDisabled={name === '' || !draft.isComplete || (before?.issuer !== undefined && issuer === '')}
       isWide
-      run={() => callAdmin(before ? 'setRole' : 'createRole', input)}
+      run={() => checkUnchanged().then(() => callAdmin(before ? 'setRole' : 'createRole', input))}
       onClose={onClose}
     >
       <PolicyEditor {...draft}>

@@ -1,10 +1,19 @@
 import { expect, test } from 'vitest';
-import { describePolicy, policyOf, reformat } from './templates.ts';
+import { describePolicy, placeOf, policyOf, reformat } from './templates.ts';
 
 test('wildcards in a prefix match only themselves', () => {
   const policy = policyOf({ name: 'prefix', bucket: 'runs', prefix: 'a*?/' });
   expect(policy).toContain(`"arn:aws:s3:::runs/a$\{*}$\{?}/*"`);
   expect(describePolicy(reformat(policy, 2))).toBe('Read and write s3://runs/a*?/');
+});
+
+test.each([
+  ['s3://models', 'team-a', ''],
+  [' models/ ', '/team-a/*', ''],
+  ['arn:aws:s3:::models/*', 's3://models/team-a/', ''],
+  ['s3://models/other', 'team-a/', 'other/'],
+])('the bucket %j with the prefix %j is understood', (bucket, prefix, rest) => {
+  expect(placeOf({ bucket, prefix })).toEqual({ bucket: 'models', prefix: 'team-a/', rest });
 });
 
 test('a policy that allows more than a template is not described as that template', () => {

@@ -40,6 +40,29 @@ function statementsOf({ name, bucket, prefix }: Template): object[] {
   return [allow(onBucket, arn), allow(name === 'write' ? [...reading, ...writing] : reading, `${arn}/*`)];
 }
 
+/**
+ * Reads the bucket and the prefix as people type them, such as `s3://models/` and `team-a`. The prefix becomes a
+ * folder, because `team-a` would also match `team-alpha/`. `rest` is what follows the name in the field of the bucket.
+ */
+export function placeOf(typed: Omit<Template, 'name'>): Omit<Template, 'name'> & { readonly rest: string } {
+  const [bucket = '', ...path] = typed.bucket
+    .trim()
+    .replace(/^(s3:\/\/|arn:aws:s3:::)/, '')
+    .split('/');
+  const start = `s3://${bucket}/`;
+  const prefix = typed.prefix.trim();
+  return {
+    bucket,
+    prefix: folderOf(prefix.startsWith(start) ? prefix.slice(start.length) : prefix),
+    rest: folderOf(path.join('/')),
+  };
+}
+
+function folderOf(path: string): string {
+  const folder = path.replace(/\*$/, '').replace(/^\//, '');
+  return folder === '' || folder.endsWith('/') ? folder : `${folder}/`;
+}
+
 export function policyOf(template: Template): string {
   return JSON.stringify({ Version: '2012-10-17', Statement: statementsOf(template) });
 }

@@ -1,27 +1,22 @@
 /** All settings of a bucket. Each one appears only if the user may read it. */
 
-import { Text } from '@mantine/core';
 import { Lock, SearchX } from 'lucide-react';
-import { useLocation, useParams } from 'wouter';
-import { sh } from '../../../src/base/shell.ts';
+import { useParams } from 'wouter';
 import { isRemovedWhole } from '../../../src/contracts/admin/fork-service.ts';
-import { callAdmin } from '../../api/admin.ts';
 import { useBucket, useBuckets, useDocument } from '../../api/buckets.ts';
 import { isDenied } from '../../api/request.ts';
-import { isMissing, s3 } from '../../api/s3.ts';
-import { useCan } from '../../api/session.ts';
-import { ActionDialog } from '../../ui/action-dialog.tsx';
+import { isMissing } from '../../api/s3.ts';
 import { Empty } from '../../ui/empty.tsx';
 import { Page } from '../../ui/page.tsx';
 import { Breadcrumbs } from '../objects/breadcrumbs.tsx';
 import { Cors, Policy } from './access.tsx';
 import { CheckpointRules } from './checkpoints.tsx';
-import { DeleteFork, ForkOrigin } from './fork.tsx';
+import { DeleteBucket, DeleteFork } from './deletion.tsx';
+import { ForkOrigin } from './fork.tsx';
 import { Lifecycle } from './lifecycle.tsx';
 import { Placement, Quota } from './placement.tsx';
 import { Encryption, ObjectLock, Versioning } from './protection.tsx';
 import { Replication } from './replication.tsx';
-import { type BucketProps, Setting } from './setting.tsx';
 import './settings.css';
 
 export function SettingsPage() {
@@ -70,35 +65,5 @@ export function SettingsPage() {
         </>
       )}
     </Page>
-  );
-}
-
-function DeleteBucket({ bucket }: BucketProps) {
-  const [, navigate] = useLocation();
-  const [inS3, asAdmin] = [useCan('s3:DeleteBucket', { bucket }), useCan('admin:removeBucket', { bucket })];
-  if (!inS3 && !asAdmin) return null;
-  const url = `s3://${bucket}`;
-  const run = async () => {
-    await (inS3 ? s3('DELETE', { bucket }) : callAdmin('removeBucket', { bucket }));
-    navigate('/objects');
-  };
-  const edit = (onClose: () => void) => (
-    <ActionDialog
-      title={`Delete ${bucket}`}
-      label="Delete"
-      confirmName={bucket}
-      command={inS3 ? sh`copyset rb ${url}` : sh`copyset bucket rm ${bucket}`}
-      {...{ run, onClose }}
-    >
-      <Text>
-        The bucket must be empty, including its old versions.{' '}
-        <code className="inline-code">{sh`copyset rm -r --versions ${url}`}</code> shows what is left.
-      </Text>
-    </ActionDialog>
-  );
-  return (
-    <Setting title="Delete bucket" description="Removes the bucket with all its settings." label="Delete" edit={edit}>
-      <Text>Only an empty bucket can be deleted.</Text>
-    </Setting>
   );
 }

@@ -8,6 +8,7 @@ import type { BucketStatus, ColdPlacement } from '../../../src/contracts/admin/c
 import { coldClass } from '../../../src/contracts/s3/storage-class.ts';
 import { parseCode } from '../../../src/contracts/storage/erasure-code.ts';
 import { callAdmin, streamAdmin, useStatus } from '../../api/admin.ts';
+import { useUnchangedSetting } from '../../api/buckets.ts';
 import { type FollowedJob, useJob } from '../../api/jobs.ts';
 import { useCan } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
@@ -85,13 +86,21 @@ function EditPlacement({
   const flags = [isRemoved ? '' : redundancyFlag(redundancy), isCold ? '--cold' : ''];
   // For a conversion, the server names what is lost.
   const isFewer = !isRemoved && current.erasure === undefined && copies < current.copies;
+  const checkUnchanged = useUnchangedSetting(bucket, (each) => {
+    const placed = isCold ? each.cold : each;
+    return [placed?.copies, placed?.erasure, placed?.placement];
+  });
+  const run = async ({ force }: { readonly force: boolean }) => {
+    await checkUnchanged();
+    await job.start((signal) => streamAdmin('placeBucket', { ...change, force }, signal));
+  };
   return (
     <ActionDialog
       title={isCold ? 'Change the cold placement' : 'Change the copies'}
       label="Apply"
       confirmName={isFewer ? bucket : undefined}
       command={withFlags(sh`copyset bucket placement ${bucket} ${placement}`, ...flags)}
-      run={({ force }) => job.start((signal) => streamAdmin('placeBucket', { ...change, force }, signal))}
+      run={run}
       onClose={onClose}
     >
       <Text>
@@ -156,14 +165,18 @@ const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
 function EditQuota({ bucket, current, onClose }: Editor<number | undefined>) {
   const [power, setPower] = useState(current ? units.findLastIndex((_, at) => current % 1024 ** at === 0) : 3);
   const [amount, setAmount] = useState(current === undefined ? '' : String(current / 1024 ** power));
-  const isValid = /^\d*$/.test(amount);
+  const bytes = Number(amount) * 1024 ** power;
+  const problem = /^\d*$/.test(amount)
+    ? !Number.isSafeInteger(bytes) && 'Enter less than 8 PiB'
+    : 'Enter a whole number';
+  const checkUnchanged = useUnchangedSetting(bucket, ({ quotaBytes }) => quotaBytes);
   return (
     <ActionDialog
       title="Change the quota"
       label="Save"
-      isDisabled={!isValid}
+      isDisabled={problem !== false}
       command={sh`copyset bucket quota ${bucket} ${amount === '' ? 'none' : amount + units[power]}`}
-      run={() => callAdmin('setQuota', { bucket, ...(amount && { bytes: Number(amount) * 1024 ** power }) })}
+      run={() => checkUnchanged().then(() => callAdmin('setQuota', { bucket, ...(amount && { bytes }) }))}
       onClose={onClose}
     >
       <Text>Writes that would exceed the quota are refused. Nothing is deleted.</Text>
@@ -174,7 +187,7 @@ function EditQuota({ bucket, current, onClose }: Editor<number | undefined>) {
           inputMode="numeric"
           flex={1}
           value={amount}
-          error={!isValid && 'Enter a whole number'}
+          error={problem}
           onChange={(event) => setAmount(event.currentTarget.value.trim())}
           data-autofocus
         />

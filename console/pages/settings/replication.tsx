@@ -7,6 +7,7 @@ import { describeState } from '../../../src/clients/terminal/describe-links.ts';
 import type { BucketStatus } from '../../../src/contracts/admin/contract.ts';
 import type { GroupStatus } from '../../../src/contracts/admin/group-service.ts';
 import { callAdmin, useStatus } from '../../api/admin.ts';
+import { useUnchangedSetting } from '../../api/buckets.ts';
 import { useCan } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { Notice } from '../../ui/notice.tsx';
@@ -62,6 +63,12 @@ function EditSites({ bucket, current, group, onClose }: Editor<readonly string[]
   const dropped = current.filter((site) => !chosen.includes(site));
   const sites = [group.self, ...chosen];
   const isStopping = chosen.length === 0 && current.length > 0;
+  const checkUnchanged = useUnchangedSetting(bucket, (status) => status.sites);
+  const run = async ({ force }: { readonly force: boolean }) => {
+    await checkUnchanged();
+    if (isStopping) await callAdmin('stopReplicating', { bucket, force });
+    else await callAdmin('replicateBucket', { bucket, sites, force });
+  };
   return (
     <ActionDialog
       title="Choose the sites"
@@ -73,11 +80,7 @@ function EditSites({ bucket, current, group, onClose }: Editor<readonly string[]
           ? sh`copyset bucket replicate ${bucket} --stop`
           : sh`copyset bucket replicate ${bucket} --sites ${sites.join()}`
       }
-      run={({ force }) =>
-        isStopping
-          ? callAdmin('stopReplicating', { bucket, force })
-          : callAdmin('replicateBucket', { bucket, sites, force })
-      }
+      run={run}
       onClose={onClose}
     >
       <Checkbox.Group label={`Replicate from ${group.self} to`} value={chosen} onChange={setChosen}>

@@ -39,8 +39,8 @@ export function sessionRoutes(
   const signedOut: SignedOut = { isSignedIn: false, hasSingleSignOn: deps.signOn !== undefined };
   const routes: Readonly<Record<string, Route>> = {
     [`GET ${consolePaths.session}`]: async (visit, _, options) => {
-      const user = await sessions.find(visit, options);
-      return user === undefined ? signedOut : describe(deps, user);
+      const { user, ended } = await sessions.examine(visit, options);
+      return user === undefined ? { ...signedOut, ended } : describe(deps, user);
     },
     [`POST ${consolePaths.session}`]: async (visit, response, options) => {
       distrustBody(visit.request);

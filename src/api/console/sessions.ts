@@ -14,6 +14,7 @@ import { settlesWithin } from '../../base/clock.ts';
 import { BoundedMap } from '../../base/collections/bounded-map.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { assignRequestTo } from '../../base/teams/current-team.ts';
+import type { SessionEnd } from '../../contracts/admin/console-contract.ts';
 import { StepBudget } from '../../contracts/policy/step-budget.ts';
 import { type HeaderPair, signHeaders } from '../../contracts/s3/sigv4/sign.ts';
 import type { Identity } from '../../store/access/credentials.ts';
@@ -71,7 +72,7 @@ export class Sessions {
     const user = await this.#authenticate(visit, credentials, {});
     if (user.sender.identity.kind === 'root') {
       this.#unchecked.set(accessKeyId, true);
-      await this.#mayHaveEnded(user, {});
+      await this.#hasEnded(user, {});
     }
     setCookie(visit, response, { ...cookie, value: `${sealed}.${sessionToken}`, durationMs: grant.durationMs });
     return user;
@@ -116,20 +117,31 @@ export class Sessions {
 
   /** Resolves with undefined if the visitor has no valid session, or one of the root key that may have ended. */
   async find(visit: Visit, options: CallOptions): Promise<User | undefined> {
-    const credentials = this.credentialsOf(visit);
-    if (credentials === undefined || this.#ending.has(credentials.accessKeyId)) return undefined;
-    const user = await this.#userOf(visit, credentials, options);
-    return user === undefined || (await this.#mayHaveEnded(user, options)) ? undefined : user;
+    return (await this.examine(visit, options)).user;
   }
 
-  async #mayHaveEnded(user: User, options: CallOptions): Promise<boolean> {
+  /** Like `find`, but also says why the session in a cookie is not valid. */
+  async examine(visit: Visit, options: CallOptions): Promise<{ readonly user?: User; readonly ended?: SessionEnd }> {
+    const credentials = this.credentialsOf(visit);
+    // A new root key can make the cookie unreadable.
+    if (credentials === undefined) return readCookie(visit, cookie) ? { ended: 'revoked' } : {};
+    if (this.#ending.has(credentials.accessKeyId)) return { ended: 'signed_out' };
+    const user = await this.#userOf(visit, credentials, options);
+    if (user === undefined)
+      return { ended: credentials.expiresAtMs <= this.#deps.clock.wallMs() ? 'expired' : 'revoked' };
+    const hasEnded = await this.#hasEnded(user, options);
+    return hasEnded === false ? { user } : { ended: hasEnded ? 'signed_out' : 'unconfirmed' };
+  }
+
+  /** Resolves with undefined if only the catalog could say, and it does not. */
+  async #hasEnded(user: User, options: CallOptions): Promise<boolean | undefined> {
     const { endedTokens } = this.#deps;
     const token = tokenOf(user);
     if (user.sender.identity.kind !== 'root') return await endedTokens.has(token, options).catch(hideInternals);
     const hasEnded = await endedTokens.hasIfKnown(token, options);
     // From now on another node can end the session without this one's knowledge.
     if (hasEnded !== undefined) this.#unchecked.delete(token.id);
-    return hasEnded ?? !this.#unchecked.has(token.id);
+    return this.#unchecked.has(token.id) ? false : hasEnded;
   }
 
   #userOf(visit: Visit, credentials: TemporaryCredentials, options: CallOptions): Promise<User | undefined> {

@@ -40,7 +40,15 @@ export type Session = {
   readonly places: readonly { readonly bucket: string; readonly prefix: string }[];
 };
 
-export type SignedOut = { readonly isSignedIn: false; readonly hasSingleSignOn: boolean };
+export type SignedOut = {
+  readonly isSignedIn: false;
+  readonly hasSingleSignOn: boolean;
+  /** Why the session in the cookie is not valid any more. Undefined without a cookie. */
+  readonly ended?: SessionEnd | undefined;
+};
+
+/** `revoked` concerns the key or a role. `unconfirmed` means that the catalog cannot say whether it has ended. */
+export type SessionEnd = 'expired' | 'revoked' | 'signed_out' | 'unconfirmed';
 
 export type SignOnError = 'expired' | 'refused' | 'unavailable' | 'no_role' | 'too_many_roles';
 

@@ -15,7 +15,7 @@ export function parseInput(name: OperationName, body: Buffer): Input {
   if (result.success) return result.output;
   const [issue] = result.issues;
   const field = v.getDotPath(issue) ?? '';
-  throw new CopysetError('request.invalid', `${name}: ${describe(issue, field)}`, { details: { field } });
+  throw new CopysetError('request.invalid', describe(issue, field), { details: { field } });
 }
 
 function parseObject(name: OperationName, body: Buffer): object {
@@ -30,11 +30,21 @@ function parseObject(name: OperationName, body: Buffer): object {
 }
 
 /** The messages of the library quote the value, which may be a secret, and would end up in the audit log. */
-function describe({ type, kind, expected, message }: v.BaseIssue<unknown>, field: string): string {
-  if (type === 'strict_object')
-    return expected === 'never' ? `unknown field "${field}". ${seeChangelog}` : `${field} is missing`;
-  if (type === 'regex' || type === 'check') return `${field} ${message}`;
-  if (type === 'integer') return `${field} must be a whole number`;
-  const article = kind === 'schema' && type !== 'picklist' ? 'of type ' : '';
-  return expected === null ? `${field} is not valid` : `${field} must be ${article}${expected}`;
+function describe(issue: v.BaseIssue<unknown>, field: string): string {
+  if (issue.type === 'strict_object')
+    return issue.expected === 'never' ? `Unknown field "${field}". ${seeChangelog}` : `The field ${field} is missing`;
+  return `The value of ${field} ${describeValue(issue)}`;
+}
+
+function describeValue({ type, kind, expected, message, requirement }: v.BaseIssue<unknown>): string {
+  if (type === 'regex' || type === 'check') return message;
+  if (type === 'integer') return 'must be a whole number';
+  if (requirement === Number.MAX_SAFE_INTEGER) return 'is too large';
+  const bound = typeof requirement === 'number' ? requirement.toLocaleString('en-US') : '';
+  if (type === 'max_value') return `must be at most ${bound}`;
+  if (type === 'min_value') return `must be at least ${bound}`;
+  if (type === 'max_length') return `is too long; the limit is ${bound}`;
+  if (type === 'min_length') return `is too short; the minimum is ${bound}`;
+  if (type === 'picklist') return `must be one of ${expected?.replaceAll(' |', ',').replace(/[()]/g, '')}`;
+  return kind === 'schema' && expected !== null ? `must be of type ${expected}` : 'is not valid';
 }

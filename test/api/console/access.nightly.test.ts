@@ -96,6 +96,7 @@ describe.skipIf(noBrowser)(`the page Access${needsBrowser}`, () => {
     await runShownCommand(visit, site.directory);
     expect(await limits()).toEqual({ readBytes: 5_000_001, writeBytes: 1_572_864 });
 
+    await page.reload();
     for (const row of ['key vision', 'role pods']) {
       await choose(visit, row, 'Change the limits');
       await page.getByLabel('Writes in MiB/s').fill('20');

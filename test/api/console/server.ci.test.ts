@@ -69,6 +69,7 @@ describe('a session', () => {
     await expectAudit({ who: accessKeyId, action: 'admin:createBucket', result: 'ok' });
     await server.admin.setKey({ accessKeyId, enabled: false });
     expect((await browser.s3('GET', '/')).status).toBe(401);
+    expect(await browser.json('/session')).toMatchObject({ ended: 'revoked' });
     expect((await browser.signIn(key)).status).toBe(401);
   });
 
@@ -100,6 +101,8 @@ describe('a session', () => {
     expect(await isSignedIn(thief)).toBe(true);
     await browser.send('/session', { method: 'DELETE' });
     expect([browser.cookie, await isSignedIn(thief), await isSignedIn(root)]).toEqual([undefined, false, true]);
+    expect(await thief.json('/session')).toMatchObject({ ended: 'signed_out' });
+    expect(await browser.json('/session')).not.toHaveProperty('ended');
   });
 
   test('begins with a link, which works once', async () => {

@@ -68,7 +68,17 @@ describe.skipIf(noBrowser)(`signing in${needsBrowser}`, () => {
     await using visit = await browser.open(admin, key);
     await visit.page.getByRole('status', { name: 'Safety' }).waitFor();
     await admin.setKey({ accessKeyId: key.accessKeyId, enabled: false });
-    await visit.page.getByRole('heading', { name: 'Sign in' }).waitFor();
+    await visit.page.getByRole('alert').getByText('key or role was disabled').waitFor();
+    await visit.review('session-ended');
+  });
+
+  test('a tab says that the user has signed out in another one', async () => {
+    await using visit = await browser.open(dev.ready.admin, dev.ready);
+    await visit.page.getByRole('status', { name: 'Safety' }).waitFor();
+    const other = await visit.page.context().newPage();
+    await other.goto('/');
+    await other.getByRole('button', { name: 'Sign out' }).click();
+    await visit.page.getByRole('alert').getByText('You have signed out').waitFor();
   });
 
   test('an uploaded page on the S3 port, which gets the same cookies, cannot use the session', async () => {

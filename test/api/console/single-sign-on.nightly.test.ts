@@ -85,7 +85,7 @@ describe.skipIf(noBrowser)(`single sign-on${needsBrowser}`, () => {
         .toContainEqual(expect.objectContaining({ who: 'role:read,write/ann@example.com', action }));
 
     await site.admin.setRole({ name: 'write', endSessions: true });
-    expect(await sessionOf(visit)).toEqual({ isSignedIn: false, hasSingleSignOn: true });
+    expect(await sessionOf(visit)).toEqual({ isSignedIn: false, hasSingleSignOn: true, ended: 'revoked' });
   });
 
   test('a person without a role, and one whom the provider refuses, are told why', async () => {

@@ -211,9 +211,9 @@ describe('over the socket', () => {
   });
 
   test.each([
-    [{}, 'drainVolume: volume is missing'],
-    [{ volume: 1 }, 'drainVolume: volume must be of type string'],
-    [{ volume: 'a', hurry: true }, `drainVolume: unknown field "hurry". ${seeChangelog}`],
+    [{}, 'The field volume is missing'],
+    [{ volume: 1 }, 'The value of volume must be of type string'],
+    [{ volume: 'a', hurry: true }, `Unknown field "hurry". ${seeChangelog}`],
     [[], 'drainVolume: the input must be an object'],
   ])('the input %j is refused', async (input, message) => {
     const draining = connectAdmin(folder).drainVolume(input as { volume: string });
