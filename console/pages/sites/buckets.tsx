@@ -1,9 +1,10 @@
 /** The replicated buckets, with the role of each site and the state of each link. */
+
 import { Anchor, Group, Stack, Text } from '@mantine/core';
 import { ArrowRightLeft } from 'lucide-react';
 import { Link } from 'wouter';
 import { sh } from '../../../src/base/shell.ts';
-import { describeSaved, describeState } from '../../../src/clients/terminal/describe-links.ts';
+import { describeSaved } from '../../../src/clients/terminal/describe-links.ts';
 import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import type { GroupStatus } from '../../../src/contracts/admin/group-service.ts';
 import type { BucketReplicationStatus } from '../../../src/contracts/admin/replication-status.ts';
@@ -17,7 +18,8 @@ import { Named } from '../../ui/named.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Badge } from '../../ui/state.tsx';
 import { BucketFailoverDialog } from './failover.tsx';
-import { describeWatermark, replicationOf, toneOf } from './links.ts';
+import { describeLinks, describeWatermark, replicationOf, toneOf } from './links.ts';
+import { inWords } from './refusals.ts';
 import { ReplicateDialog } from './replicate.tsx';
 
 type Props = { readonly store: StoreStatus; readonly group: GroupStatus; readonly rejoin: FollowedJob };
@@ -117,7 +119,7 @@ function LinkList({ status: { links } }: Row) {
           <Text miw="7rem">
             {link.from} → {link.to}
           </Text>
-          <Badge tone={toneOf([link])}>{describeState([link])}</Badge>
+          <Badge tone={toneOf([link])}>{describeLinks([link])}</Badge>
           <Text size="xs" c="dimmed">
             {[describeWatermark([link]), ...describeSaved([link])].join(' · ')}
           </Text>
@@ -183,7 +185,7 @@ function actionsOn(status: BucketReplicationStatus, group: GroupStatus, rejoin: 
           label="Stop replicating"
           command={sh`copyset bucket replicate ${bucket} --stop`}
           confirmName={bucket}
-          run={({ force }) => callAdmin('stopReplicating', { bucket, force })}
+          run={({ force }) => callAdmin('stopReplicating', { bucket, force }).catch(inWords)}
           onClose={onClose}
         >
           <Text>

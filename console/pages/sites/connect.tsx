@@ -1,4 +1,5 @@
 /** Connects two sites: one creates an invitation, and the other one uses it. */
+
 import { Text, Textarea, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
 import { sh } from '../../../src/base/shell.ts';
@@ -10,6 +11,7 @@ import { Command } from '../../ui/command.tsx';
 import { Ago } from '../../ui/data.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
+import { inWords } from './refusals.ts';
 
 type InGroup = { readonly group: GroupStatus | undefined };
 type Closable = { readonly onClose: () => void };
@@ -33,7 +35,9 @@ function InviteDialog({ group, onClose }: InGroup & Closable) {
   const showResult = useShowResult();
   const replace = group?.sites.some((site) => site.name === name && name !== group.self) === true;
   const run = async ({ force }: { readonly force: boolean }) => {
-    const invited = await callAdmin('inviteSite', { name, replace, force, ...(group === undefined && { as }) });
+    const invited = await callAdmin('inviteSite', { name, replace, force, ...(group === undefined && { as }) }).catch(
+      inWords,
+    );
     showResult({ title: `The invitation for site ${name}`, body: <Invitation {...invited} name={name} /> });
   };
   const flags = group === undefined ? sh` --as ${as || 'NAME'}` : replace ? ' --replace' : '';

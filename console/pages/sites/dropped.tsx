@@ -1,6 +1,7 @@
 /**
  * The read-only copies of buckets that are no longer replicated to this site. The section is hidden if there are none.
  */
+
 import { Text } from '@mantine/core';
 import { sh } from '../../../src/base/shell.ts';
 import type { DroppedCopy } from '../../../src/contracts/admin/replication-status.ts';
@@ -9,6 +10,7 @@ import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Section } from '../../ui/page.tsx';
+import { inWords } from './refusals.ts';
 
 export function Dropped({ dropped }: { readonly dropped: readonly DroppedCopy[] }) {
   if (dropped.length === 0) return null;
@@ -42,7 +44,7 @@ function IndependenceButton({ bucket }: { readonly bucket: string }) {
           label="Make independent"
           command={sh`copyset bucket replicate ${bucket} --stop`}
           confirmName={bucket}
-          run={({ force }) => callAdmin('stopReplicating', { bucket, force })}
+          run={({ force }) => callAdmin('stopReplicating', { bucket, force }).catch(inWords)}
           onClose={onClose}
         >
           <Text>This copy accepts writes again. No other site sees them, and it sees none of theirs.</Text>

@@ -1,21 +1,31 @@
-/** The dialogs of a failover and a failback. Each begins with the plan, and uses force only if the plan needs it. */
+/** The dialogs of a failover and a failback. Each shows the current plan, and carries out only that one. */
+
 import { Checkbox, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { type ReactNode, useState } from 'react';
 import { sh } from '../../../src/base/shell.ts';
 import { counted } from '../../../src/base/text/counted.ts';
 import { keyOfStep } from '../../../src/clients/terminal/describe-failover.ts';
-import { type FailoverReport, type FailoverStep, needsForce } from '../../../src/contracts/admin/failover-service.ts';
+import {
+  type FailoverMode,
+  type FailoverReport,
+  type FailoverStep,
+  needsForce,
+  outlineOfPlan,
+} from '../../../src/contracts/admin/failover-service.ts';
+import type { TakeOver } from '../../../src/contracts/admin/replication-status.ts';
 import { callAdmin, streamAdmin } from '../../api/admin.ts';
+import { queryClient } from '../../api/query-client.ts';
 import { ApiError } from '../../api/request.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
 import { Plan, Result } from './failover-steps.tsx';
+import { inWords } from './refusals.ts';
+import { useWhenSitesChange } from './situation.tsx';
 
 type Closable = { readonly onClose: () => void };
-type Mode = { readonly dryRun: boolean; readonly force: boolean };
 
 export function SiteFailoverDialog({ from, onClose }: { readonly from: string } & Closable) {
   return (
@@ -50,14 +60,22 @@ export function BucketFailoverDialog({
   );
 }
 
-/** Uses the operations for single buckets, which a key that is no administrator may call. */
-async function* moveBucket(bucket: string, { dryRun, force }: Mode, signal?: AbortSignal) {
-  const takeOver = await (dryRun
-    ? callAdmin('previewTakeOver', { bucket }, signal)
-    : callAdmin('takeOverBucket', { bucket, force }, signal));
-  const { from, to, kind } = takeOver;
-  const result = dryRun ? 'previewed' : 'done';
-  yield { isPlan: dryRun, steps: [{ what: 'bucket', name: bucket, from, to, kind, result, takeOver }] } as const;
+/** Uses the operations for single buckets, which a key that is no administrator may call. They take no plan's id. */
+async function* moveBucket(bucket: string, { dryRun, planId }: FailoverMode, signal?: AbortSignal) {
+  const stepOf = (takeOver: TakeOver, result: FailoverStep['result']): FailoverStep => {
+    const { from, to, kind } = takeOver;
+    return { what: 'bucket', name: bucket, from, to, kind, result, takeOver };
+  };
+  const preview = await callAdmin('previewTakeOver', { bucket }, signal);
+  const steps = [stepOf(preview, 'previewed')];
+  yield { isPlan: true, steps, planId: outlineOfPlan(steps) };
+  if (dryRun === true) return;
+  if (planId !== outlineOfPlan(steps))
+    throw new ApiError(409, 'conflict', 'Nothing was done, because the plan has changed', 'read the new plan');
+  // A user who has accepted the end of some uploads has not accepted a failover without the home.
+  const force = preview.kind === 'forced';
+  const done = await callAdmin('takeOverBucket', { bucket, force, abortsUploads: steps.some(needsForce) }, signal);
+  yield { isPlan: false, steps: [{ ...stepOf(done, 'done'), from: preview.from }] };
 }
 
 export function FailbackDialog({ self, onClose }: { readonly self: string } & Closable) {
@@ -93,55 +111,64 @@ type PlanProps = Closable & {
   readonly confirmName: string;
   /** The text in place of a plan that has no steps. */
   readonly ifEmpty?: string;
-  readonly call: (mode: Mode, signal?: AbortSignal) => AsyncIterable<FailoverReport>;
+  readonly call: (mode: FailoverMode, signal?: AbortSignal) => AsyncIterable<FailoverReport>;
   readonly children?: ReactNode;
 };
 
 function PlanDialog({ label, noun, command, ifEmpty, call, children, ...dialog }: PlanProps) {
-  const [accepted, setAccepted] = useState('');
+  const [acceptedId, setAcceptedId] = useState<string>();
   const [stepsLeft, setStepsLeft] = useState<number>();
+  const [isRunning, setRunning] = useState(false);
   const showResult = useShowResult();
   const plan = useQuery({
     queryKey: ['plan', command],
-    queryFn: ({ signal }) => collectSteps(call({ dryRun: true, force: false }, signal)),
+    queryFn: ({ signal }) => collectSteps(call({ dryRun: true }, signal)).catch(inWords),
+    // The steps themselves change the sites, and the dialog must go on showing what the user has confirmed.
+    enabled: !isRunning,
     refetchOnWindowFocus: false,
     gcTime: 0,
   });
-  const steps = plan.data ?? [];
-  // The user accepts certain steps, so a new plan with other forced steps must be accepted again.
-  const forcedSteps = steps
-    .filter((step) => isOpen(step) && needsForce(step))
-    .map(keyOfStep)
-    .join();
-  const force = forcedSteps !== '';
+  // A request that is under way may have asked the sites before the change, so it is cancelled.
+  useWhenSitesChange(() => {
+    const filter = { queryKey: ['plan', command] };
+    void queryClient.cancelQueries(filter).then(() => queryClient.invalidateQueries(filter));
+  });
+  const { steps = [], planId } = plan.isError ? {} : (plan.data ?? {});
+  const force = steps.some((step) => isOpen(step) && needsForce(step));
   const run = async () => {
-    const reports = call({ dryRun: false, force });
-    const ended = await collectSteps(reports, setStepsLeft).finally(() => setStepsLeft(undefined));
-    if (ended.some(({ result }) => result === 'refused'))
-      throw new ApiError(409, 'changed', 'Nothing has changed, because a step needs force now', 'read the new plan');
+    setRunning(true);
+    const { steps: ended } = await collectSteps(call({ force, planId }), setStepsLeft)
+      .catch(inWords)
+      .finally(() => {
+        setRunning(false);
+        setStepsLeft(undefined);
+      });
     const title = `The ${noun} ${ended.some(({ result }) => result === 'failed') ? 'is incomplete' : 'is done'}`;
     showResult({ title, body: <Result steps={ended} /> });
   };
+  const state = plan.isFetching ? 'Asking the sites for the plan…' : 'This is the plan. Nothing has changed yet.';
   return (
     <ActionDialog
       {...dialog}
       label={force ? `Force the ${noun}` : label}
       command={force ? `${command} --force` : command}
-      isDisabled={plan.isFetching || plan.isError || !steps.some(isOpen) || (force && accepted !== forcedSteps)}
+      isDisabled={plan.isFetching || !steps.some(isOpen) || (force && acceptedId !== planId)}
       isWide
       run={run}
     >
       {children}
       <Text c="dimmed" role="status">
-        {stepsLeft === undefined ? 'This is the plan. Nothing has changed yet.' : `${counted(stepsLeft, 'step')} left`}
+        {stepsLeft === undefined ? !plan.isError && state : `${counted(stepsLeft, 'step')} left`}
       </Text>
-      <Loaded query={plan}>{() => (steps.length > 0 ? <Plan steps={steps} /> : <Notice>{ifEmpty}</Notice>)}</Loaded>
+      <Loaded query={{ data: plan.isError ? undefined : plan.data, error: plan.error }}>
+        {() => (steps.length > 0 ? <Plan steps={steps} /> : <Notice>{ifEmpty}</Notice>)}
+      </Loaded>
       {force && (
         <Checkbox
           label="I accept this, and I keep clients away from the old site"
           description="If that site is only overloaded, try again first."
-          checked={accepted === forcedSteps}
-          onChange={({ target }) => setAccepted(target.checked ? forcedSteps : '')}
+          checked={acceptedId === planId}
+          onChange={({ target }) => setAcceptedId(target.checked ? planId : undefined)}
         />
       )}
     </ActionDialog>
@@ -152,12 +179,14 @@ function isOpen({ result }: FailoverStep): boolean {
   return result === 'previewed';
 }
 
-/** Resolves with the last state of each step. `onProgress` gets the number of steps that have not ended. */
+/** Resolves with the plan's id and each step's last state. `onProgress` gets the number of open steps. */
 async function collectSteps(reports: AsyncIterable<FailoverReport>, onProgress?: (stepsLeft: number) => void) {
   const latest = new Map<string, FailoverStep>();
-  for await (const { steps } of reports) {
-    for (const step of steps) latest.set(keyOfStep(step), step);
+  let planId: string | undefined;
+  for await (const report of reports) {
+    planId ??= report.planId;
+    for (const step of report.steps) latest.set(keyOfStep(step), step);
     onProgress?.([...latest.values()].filter(isOpen).length);
   }
-  return [...latest.values()];
+  return { steps: [...latest.values()], planId };
 }

@@ -1,10 +1,14 @@
 /** How the picture and the tables show links and sites. */
 
-import { printTime } from '../../../src/clients/terminal/describe-links.ts';
+import { describeState, printTime } from '../../../src/clients/terminal/describe-links.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
 import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import type { GroupSiteStatus } from '../../../src/contracts/admin/group-service.ts';
-import type { BucketReplicationStatus, LinkStatus } from '../../../src/contracts/admin/replication-status.ts';
+import {
+  type BucketReplicationStatus,
+  caveatsOf,
+  type LinkStatus,
+} from '../../../src/contracts/admin/replication-status.ts';
 import type { Tone } from '../../ui/state.tsx';
 
 export const siteTones = {
@@ -18,8 +22,12 @@ export const siteTones = {
 export function toneOf(links: readonly LinkStatus[]): Tone {
   const states = new Set(links.map(({ state }) => state));
   if (states.has('stopped') || states.has('unreachable')) return 'bad';
-  if (states.has('scanning')) return 'warn';
+  if (states.has('scanning') || links.some(({ hasColdFailure }) => hasColdFailure)) return 'warn';
   return states.has('catching-up') ? 'accent' : 'good';
+}
+
+export function describeLinks(links: readonly LinkStatus[]): string {
+  return [describeState(links), ...caveatsOf(links)].join(', ');
 }
 
 export function describeBandwidth(limitBytesPerSecond: number | undefined): string {

@@ -1,10 +1,11 @@
 /** The sites of the group. */
+
 import { Group, NumberInput, Text } from '@mantine/core';
 import { useState } from 'react';
-import { cmd, sh } from '../../../src/base/shell.ts';
-import { MiB } from '../../../src/base/units.ts';
+import { sh } from '../../../src/base/shell.ts';
+import { KiB, MiB } from '../../../src/base/units.ts';
 import { printSkew } from '../../../src/clients/terminal/describe-links.ts';
-import type { GroupSiteStatus, GroupStatus } from '../../../src/contracts/admin/group-service.ts';
+import { type GroupSiteStatus, type GroupStatus, limitsOf } from '../../../src/contracts/admin/group-service.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionButton, ActionMenu } from '../../ui/actions.tsx';
@@ -19,6 +20,7 @@ import { InviteButton } from './connect.tsx';
 import { SiteFailoverDialog } from './failover.tsx';
 import { describeBandwidth, siteTones } from './links.ts';
 import { ProtectButton, StopProtectingDialog } from './protect.tsx';
+import { inWords } from './refusals.ts';
 
 type Closable = { readonly onClose: () => void };
 
@@ -40,7 +42,7 @@ export function Members({ group }: { readonly group: GroupStatus }) {
     { head: 'Clock', cell: ({ clockSkewMs: ms }) => ms !== undefined && printSkew(ms) },
     {
       head: 'Bandwidth',
-      cell: ({ name, limitBytesPerSecond: rate }) => name !== group.self && describeBandwidth(rate),
+      cell: (site) => site.name !== group.self && <Bandwidth site={site} self={group.self} />,
     },
     {
       head: 'Actions',
@@ -82,6 +84,14 @@ export function Members({ group }: { readonly group: GroupStatus }) {
       ))}
     </Section>
   );
+}
+
+function Bandwidth({ site, self }: { readonly site: GroupSiteStatus; readonly self: string }) {
+  const [lower, higher] = limitsOf(site, self);
+  // Only a site that has answered can have told its limit.
+  if (lower === undefined) return site.lastContactMs === undefined ? 'no limit set here' : 'no limit';
+  const other = higher && `; ${higher.setBy} allows ${describeBandwidth(higher.bytesPerSecond)}`;
+  return <Named detail={`set by ${lower.setBy}${other ?? ''}`}>{describeBandwidth(lower.bytesPerSecond)}</Named>;
 }
 
 function actionsOn(site: GroupSiteStatus, group: GroupStatus): Action[] {
@@ -126,28 +136,36 @@ function actionsOn(site: GroupSiteStatus, group: GroupStatus): Action[] {
   ];
 }
 
-function LimitDialog({ site: { name, limitBytesPerSecond }, onClose }: { readonly site: GroupSiteStatus } & Closable) {
+function LimitDialog({ site, onClose }: { readonly site: GroupSiteStatus } & Closable) {
+  const { name, limitBytesPerSecond, peerLimitBytesPerSecond: peerLimit } = site;
   const [rate, setRate] = useState<number | string>(limitBytesPerSecond === undefined ? '' : limitBytesPerSecond / MiB);
   const bytesPerSecond = Math.round(Number(rate) * MiB);
+  const isValid = rate === '' || (bytesPerSecond >= KiB && bytesPerSecond <= 2 ** 40);
   const argument = Number.isInteger(rate) ? `${rate}MiB` : bytesPerSecond;
   return (
     <ActionDialog
       title={`Limit the bandwidth to site ${name}`}
       label="Save"
       command={sh`copyset site limit ${name} ${rate === '' ? 'off' : argument}`}
-      isDisabled={rate !== '' && !(bytesPerSecond > 0)}
+      isDisabled={!isValid}
       run={() => callAdmin('limitSite', { name, ...(rate !== '' && { bytesPerSecond }) })}
       onClose={onClose}
     >
       <NumberInput
         label="MiB per second"
-        description="The limit applies to each direction. Leave it empty for no limit."
+        description="The limit applies to each direction. Leave it empty to set none here."
         value={rate}
         onChange={setRate}
+        error={!isValid && 'Enter a number from 0.001 to 1,048,576.'}
         allowNegative={false}
         hideControls
         data-autofocus
       />
+      {peerLimit !== undefined && (
+        <Notice>
+          {`Site ${name} allows ${describeBandwidth(peerLimit)}. The lower limit applies, and only that site can raise its own.`}
+        </Notice>
+      )}
     </ActionDialog>
   );
 }
@@ -160,7 +178,7 @@ function RemoveDialog({ name, isMember, onClose }: { readonly name: string; read
       label={isMember ? 'Remove' : 'Withdraw'}
       command={sh`copyset site rm ${name}`}
       confirmName={isMember ? name : undefined}
-      run={({ force }) => callAdmin('removeSite', { name, force }).catch(showUnconfirmed)}
+      run={({ force }) => callAdmin('removeSite', { name, force }).catch(showUnconfirmed).catch(inWords)}
       onClose={onClose}
     >
       {isMember && (
@@ -176,8 +194,8 @@ function RemoveDialog({ name, isMember, onClose }: { readonly name: string; read
 function LeaveDialog({ self, onClose }: { readonly self: string } & Closable) {
   const showResult = useShowResult();
   const run = async ({ force }: { readonly force: boolean }) => {
-    const { home, isHomeInformed } = await callAdmin('leaveGroup', { force });
-    const advice = `Site ${home} did not answer. Run ${cmd`copyset site rm ${self}`} there.`;
+    const { home, isHomeInformed } = await callAdmin('leaveGroup', { force }).catch(inWords);
+    const advice = `Site ${home} did not answer. On its Sites page, remove site ${self} from the group.`;
     if (!isHomeInformed)
       showResult({ title: 'This site has left its group', body: <Notice tone="warn">{advice}</Notice> });
   };

@@ -1,7 +1,9 @@
 /** The sites of the group, and what they replicate. Each section is in a file of its own. */
 
-import { Group } from '@mantine/core';
+import { Group, Stack } from '@mantine/core';
 import { Globe } from 'lucide-react';
+import { counted } from '../../../src/base/text/counted.ts';
+import { withoutCommands } from '../../../src/contracts/admin/advice.ts';
 import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import type { GroupStatus } from '../../../src/contracts/admin/group-service.ts';
 import type { IssueCode } from '../../../src/contracts/admin/issue-codes.ts';
@@ -76,7 +78,7 @@ function isAboutLinks({ code, about }: Issue): boolean {
 }
 
 function Links({ store, group }: { readonly store: StoreStatus; readonly group: GroupStatus }) {
-  const texts = store.issues.filter(isAboutLinks).map(({ message }) => message);
+  const texts = store.issues.filter(isAboutLinks).map(({ message }) => withoutCommands(message));
   return (
     <Section
       title="Links"
@@ -84,14 +86,29 @@ function Links({ store, group }: { readonly store: StoreStatus; readonly group: 
       actions={<NextStep store={store} group={group} />}
     >
       <Picture group={group} replication={replicationOf(store)} />
-      {texts.slice(0, maxProblems).map((text) => (
-        <Notice key={text} tone="warn">
-          {text}
-        </Notice>
-      ))}
-      {texts.length > maxProblems && <Notice>{'`copyset status --details` lists more problems.'}</Notice>}
+      <Problems texts={texts.slice(0, maxProblems)} />
+      {texts.length > maxProblems && <MoreProblems texts={texts.slice(maxProblems)} />}
     </Section>
   );
+}
+
+function MoreProblems({ texts }: { readonly texts: readonly string[] }) {
+  return (
+    <details>
+      <summary>{counted(texts.length, 'more problem')}</summary>
+      <Stack mt="sm">
+        <Problems texts={texts} />
+      </Stack>
+    </details>
+  );
+}
+
+function Problems({ texts }: { readonly texts: readonly string[] }) {
+  return texts.map((text) => (
+    <Notice key={text} tone="warn">
+      {text}
+    </Notice>
+  ));
 }
 
 function Alone() {

@@ -2,16 +2,18 @@
  * Draws this site at the left and the others at the right, with an arrow for each direction in which data flows. A site
  * knows only its own links, so the picture is a star and needs no graph library.
  */
+import { Group, Stack, Text } from '@mantine/core';
+import { useMediaQuery } from '@mantine/hooks';
 import { Server, ServerOff } from 'lucide-react';
 import { counted } from '../../../src/base/text/counted.ts';
-import { describeState } from '../../../src/clients/terminal/describe-links.ts';
 import type { GroupSiteStatus, GroupStatus } from '../../../src/contracts/admin/group-service.ts';
 import {
   type BucketLink,
   type BucketReplicationStatus,
   linksOf,
 } from '../../../src/contracts/admin/replication-status.ts';
-import { describeWatermark, siteTones, toneOf } from './links.ts';
+import { Badge } from '../../ui/state.tsx';
+import { describeLinks, describeWatermark, siteTones, toneOf } from './links.ts';
 import './picture.css';
 
 const width = 960;
@@ -50,6 +52,8 @@ type Props = { readonly group: GroupStatus; readonly replication: readonly Bucke
 
 export function Picture({ group, replication }: Props) {
   const peers = layOut(group, linksOf(replication));
+  const isNarrow = useMediaQuery('(max-width: 48rem)', false, { getInitialValueInEffect: false });
+  if (isNarrow) return <PeerList group={group} peers={peers} />;
   const lanes = peers.flatMap((peer) => peer.lanes);
   const ownHeight = 2 * card.padding + Math.max(laneHeight, lanes.length * portHeight);
   const height = Math.max(ownHeight + 2, ...peers.map((peer) => peer.y + peer.height + 1));
@@ -72,6 +76,43 @@ export function Picture({ group, replication }: Props) {
   );
 }
 
+/** On a phone, the text of the picture would be too small to read. */
+function PeerList({ group, peers }: { readonly group: GroupStatus; readonly peers: readonly Peer[] }) {
+  const { self, activeSite } = group;
+  return (
+    <Stack>
+      <Text>
+        This is site {self}. {activeSite !== undefined && `The active site is ${activeSite}.`}
+      </Text>
+      {peers.map(({ site: { name, state }, lanes }) => (
+        <Stack key={name} gap={4}>
+          <Group gap="xs">
+            <Text fw={600}>{name}</Text>
+            <Badge tone={siteTones[state]}>{state}</Badge>
+          </Group>
+          {lanes.map(({ links, isOutgoing, y }) =>
+            links.length === 0 ? (
+              <Text key={y} c="dimmed">
+                no shared bucket
+              </Text>
+            ) : (
+              <Text key={y} data-tone={toneOf(links)}>
+                {isOutgoing ? `${self} → ${name}` : `${name} → ${self}`}:{' '}
+                <Text span c="var(--tone)" fw={500}>
+                  {describeLinks(links)}
+                </Text>
+                <Text span display="block" size="xs" c="dimmed">
+                  {counted(links.length, 'bucket')} · {describeWatermark(links)}
+                </Text>
+              </Text>
+            ),
+          )}
+        </Stack>
+      ))}
+    </Stack>
+  );
+}
+
 function inWords({ self, activeSite }: GroupStatus, peers: readonly Peer[]): string {
   const sentences = peers.flatMap(({ site, lanes }) => [
     `Site ${site.name} is ${site.state}.`,
@@ -79,7 +120,7 @@ function inWords({ self, activeSite }: GroupStatus, peers: readonly Peer[]): str
       const pair = isOutgoing ? `${self} to ${site.name}` : `${site.name} to ${self}`;
       return links.length === 0
         ? 'It shares no bucket with this site.'
-        : `From ${pair}: ${counted(links.length, 'bucket')}, ${describeState(links)}, ${describeWatermark(links)}.`;
+        : `From ${pair}: ${counted(links.length, 'bucket')}, ${describeLinks(links)}, ${describeWatermark(links)}.`;
     }),
   ]);
   const active = activeSite === undefined ? [] : [`The active site is ${activeSite}.`];
@@ -94,7 +135,7 @@ function Arrow({ lane: { links, isOutgoing, y }, portY }: { readonly lane: Lane;
     <g data-tone={links.length === 0 ? 'neutral' : toneOf(links)} textAnchor="middle">
       <path className="wire" d={`M${start} ${portY} C${bend} ${portY} ${bend} ${y} ${bendEnd} ${y} H${end}`} />
       <text className="state" x={middle} y={y - 9}>
-        {links.length === 0 ? 'no shared bucket' : describeState(links)}
+        {links.length === 0 ? 'no shared bucket' : describeLinks(links)}
       </text>
       {links.length > 0 && (
         <>

@@ -1,4 +1,5 @@
 /** The dialog that chooses the sites of a bucket and their roles. */
+
 import { Checkbox, Group, NativeSelect, Radio, Stack } from '@mantine/core';
 import { useState } from 'react';
 import { sh } from '../../../src/base/shell.ts';
@@ -8,6 +9,7 @@ import { callAdmin, useAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { BucketInput } from '../../ui/bucket-input.tsx';
 import { ErrorNotice } from '../../ui/notice.tsx';
+import { inWords } from './refusals.ts';
 import { SilentSites } from './situation.tsx';
 
 const modes = {
@@ -49,7 +51,7 @@ export function ReplicateDialog({ group, before, onClose }: Props) {
       command={command.filter(Boolean).join(' ')}
       confirmName={before?.sites.some((name) => peers.includes(name) && !sites.includes(name)) ? bucket : undefined}
       isDisabled={bucket === '' || sites.length === 0}
-      run={({ force }) => callAdmin('replicateBucket', { bucket, sites, ...change, force })}
+      run={({ force }) => callAdmin('replicateBucket', { bucket, sites, ...change, force }).catch(inWords)}
       onClose={onClose}
     >
       {before === undefined && <BucketChoice value={bucket} onChange={setBucket} />}

@@ -1,4 +1,5 @@
 /** The dialog that undoes deletes, or brings a deleted bucket back. */
+
 import { Button, Group, Text, TextInput } from '@mantine/core';
 import { useMutation } from '@tanstack/react-query';
 import { useState } from 'react';
@@ -6,6 +7,7 @@ import { sh } from '../../../src/base/shell.ts';
 import { counted } from '../../../src/base/text/counted.ts';
 import { describeUndo } from '../../../src/clients/terminal/describe-undo.ts';
 import { printCount } from '../../../src/clients/terminal/print.ts';
+import { withoutCommands } from '../../../src/contracts/admin/advice.ts';
 import {
   type DeletedBucket,
   printSince,
@@ -17,6 +19,7 @@ import { useNewSignal } from '../../api/signal.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ErrorNotice, Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
+import { inWords } from './refusals.ts';
 import { useWhenSitesChange } from './situation.tsx';
 
 /** Returns the time in the form of an `<input type="datetime-local">`. */
@@ -34,9 +37,15 @@ function useUndo(request: UndoRequest) {
       if (!dryRun) setProgress(report);
       text = [describeUndo(report, { dryRun }), ...(report.notes ?? [])].join(' ');
     }
-    return text;
+    return withoutCommands(text);
   };
-  return { progress, undo: (dryRun: boolean) => undo(dryRun).finally(() => setProgress(undefined)) };
+  return {
+    progress,
+    undo: (dryRun: boolean) =>
+      undo(dryRun)
+        .catch(inWords)
+        .finally(() => setProgress(undefined)),
+  };
 }
 
 type DialogProps = {

@@ -32,8 +32,30 @@ export function needsForce({ kind, takeOver }: FailoverStep): boolean {
   return kind === 'forced' || takeOver?.lostUploads !== undefined;
 }
 
+/** Two plans have the same outline if they do the same and risk the same. Times and counts may differ. */
+export function outlineOfPlan(steps: readonly FailoverStep[]): string {
+  const outline = (step: FailoverStep) => {
+    const { what, name, from, to, kind, result, takeOver } = step;
+    const risks = [needsForce(step), takeOver?.isLossless, takeOver?.via, takeOver?.silentSites];
+    return JSON.stringify([what, name, from, to, kind, result, risks]);
+  };
+  return steps.map(outline).sort().join();
+}
+
 /** The first report is the plan, and has all steps. Each later report has one step that has ended. */
-export type FailoverReport = { readonly isPlan: boolean; readonly steps: readonly FailoverStep[] };
+export type FailoverReport = {
+  readonly isPlan: boolean;
+  readonly steps: readonly FailoverStep[];
+  /** Only in the plan: a digest of its outline. */
+  readonly planId?: string | undefined;
+};
+
+export type FailoverMode = {
+  readonly force?: boolean;
+  readonly dryRun?: boolean;
+  /** The id from a dry run. If the plan is another one by now, the call rejects with `conflict` and changes nothing. */
+  readonly planId?: string | undefined;
+};
 
 /**
  * Both operations make their plan from the current state of all sites that answer, so a call that was interrupted can
@@ -44,18 +66,12 @@ export type FailoverService = {
    * Moves everything away from the site: its buckets, the group's home, its targets and its edges. What this site
    * cannot take goes to another one. If any step is forced and `force` is not set, all steps are refused.
    */
-  failOver(
-    input: { readonly from: string; readonly force?: boolean; readonly dryRun?: boolean },
-    options?: CallOptions,
-  ): AsyncIterable<FailoverReport>;
+  failOver(input: { readonly from: string } & FailoverMode, options?: CallOptions): AsyncIterable<FailoverReport>;
   /**
    * Rejoins the replicas of this site that need it, and takes back everything that a failover has moved away. With
    * `stay`, nothing moves back, and the other sites keep what they have taken for good. It needs `force` only if this
    * site is still the home of a bucket whose data it has lost. If it finds nothing to do while a site does not
    * answer, it rejects with `site.unreachable`.
    */
-  failBack(
-    input: { readonly stay?: boolean; readonly force?: boolean; readonly dryRun?: boolean },
-    options?: CallOptions,
-  ): AsyncIterable<FailoverReport>;
+  failBack(input: { readonly stay?: boolean } & FailoverMode, options?: CallOptions): AsyncIterable<FailoverReport>;
 };

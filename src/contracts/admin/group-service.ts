@@ -20,11 +20,21 @@ export type GroupSiteStatus = {
   readonly lastContactMs?: number | undefined;
   /** How far its clock is ahead of this node's clock. The value is negative if it is behind. */
   readonly clockSkewMs?: number | undefined;
-  /** The bandwidth limit that was set at this site. The other site may have set a lower one. */
+  /** The bandwidth limit that was set at this site. */
   readonly limitBytesPerSecond?: number | undefined;
+  /** The limit that the other site had set at the last contact. The lower of the two applies. */
+  readonly peerLimitBytesPerSecond?: number | undefined;
   /** The other site of its protected pair, which is the standby of its buckets. */
   readonly standby?: string | undefined;
 };
+
+/** Returns the limits of the link between `self` and the site, beginning with the one that applies. */
+export function limitsOf(site: GroupSiteStatus, self: string): { setBy: string; bytesPerSecond: number }[] {
+  const setBy = (name: string, rate: number | undefined) =>
+    rate === undefined ? [] : [{ setBy: name, bytesPerSecond: rate }];
+  const limits = [...setBy(self, site.limitBytesPerSecond), ...setBy(site.name, site.peerLimitBytesPerSecond)];
+  return limits.sort((one, other) => one.bytesPerSecond - other.bytesPerSecond);
+}
 
 export type GroupStatus = {
   /** The name of this site. */

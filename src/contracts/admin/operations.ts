@@ -250,14 +250,14 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   failOver: {
     ...job,
     summary: "Move a site's buckets, targets and edges and the group's home to other sites",
-    input: { from: text, force: flag, dryRun: flag },
+    input: { from: text, force: flag, dryRun: flag, planId: maybeText },
     // The call acts in other sites, and makes this server write to the places of targets.
     needsAdministrator: true,
   },
   failBack: {
     ...job,
     summary: 'Rejoin the buckets of this site, and take back what a failover has moved away',
-    input: { stay: flag, force: flag, dryRun: flag },
+    input: { stay: flag, force: flag, dryRun: flag, planId: maybeText },
     needsAdministrator: true,
   },
   stopReplicating: { ...change, summary: 'End the replication of a bucket', input: { bucket, force: flag } },

@@ -27,6 +27,11 @@ export type LinkStatus = {
   readonly pendingChanges: number;
   /** The size of the versions that the replica still lacks. Fewer bytes cross the link if it has some of the blocks. */
   readonly pendingBytes: number;
+  /**
+   * Set while the sites do not know what the replica lacks, because it has not begun a scan or needs a rejoin. That is
+   * the state of the old home after a forced failover. The two fields above are then 0.
+   */
+  readonly isPendingUnknown?: boolean | undefined;
   /** The bytes that did not cross the link, because blocks came as differences. It is missing until one has. */
   readonly savedBytes?: number | undefined;
   /** Only in the source: too few of the receiving site's cold volumes work. The link goes on. */
@@ -38,6 +43,14 @@ export type LinkStatus = {
   /** What `problem` advises, if that is a rejoin or a forced failover. */
   readonly remedy?: LinkRemedy | undefined;
 };
+
+/** Returns what the states and the counts of the links do not tell, as parts of a list. */
+export function caveatsOf(links: readonly LinkStatus[]): string[] {
+  return [
+    ...(links.some(({ isPendingUnknown }) => isPendingUnknown) ? ['backlog unknown'] : []),
+    ...(links.some(({ hasColdFailure }) => hasColdFailure) ? ['cold volumes have failed'] : []),
+  ];
+}
 
 export const linkRemedies = ['rejoin', 'wait-or-rejoin', 'failover'] as const;
 export type LinkRemedy = (typeof linkRemedies)[number];

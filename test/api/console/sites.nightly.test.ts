@@ -1,7 +1,10 @@
+import { rename } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Route } from 'playwright-core';
 import { describe, expect, test } from 'vitest';
 import { startJoinedSites } from '../../support/joined-sites.ts';
 import { needsBrowser, noBrowser, useBrowser } from './browser.ts';
-import { acceptLosses, expectLimits, shownCommand, textOf } from './pages.ts';
+import { acceptLosses, choose, expectLimits, shownCommand, textOf } from './pages.ts';
 
 describe.skipIf(noBrowser)(`the page Sites${needsBrowser}`, () => {
   const browser = useBrowser();
@@ -36,6 +39,8 @@ describe.skipIf(noBrowser)(`the page Sites${needsBrowser}`, () => {
     await west.client().putObject({ Bucket: 'runs', Key: 'second', Body: 'two' });
     expect(await textOf(west.client(), 'runs', 'second')).toBe('two');
     expect(await textOf(west.client(), 'runs', 'first')).toBe('one');
+    await page.getByRole('button', { name: 'Done' }).click();
+    await visit.section('Replicated buckets').getByText('unreachable, backlog unknown').waitFor();
   });
 
   test('forces only the change whose losses were accepted, and makes a dropped copy independent', async () => {
@@ -62,5 +67,87 @@ describe.skipIf(noBrowser)(`the page Sites${needsBrowser}`, () => {
     await expect(write()).rejects.toThrow('read-only');
     await other.confirm('Make independent', 'runs');
     await write();
+
+    await choose(visit, 'bucket runs', 'Change the sites and roles');
+    await page.getByRole('checkbox', { name: 'west' }).check();
+    await page.getByRole('button', { name: 'Save' }).click();
+    const refusal = page.getByRole('alert').getByText('Site west has an independent bucket runs');
+    expect(await refusal.textContent()).not.toMatch(/--|copyset/);
+    await page.getByLabel('I accept this').check();
+    await visit.review('sites-independent');
+    await visit.confirm('Save');
+    expect(await west.admin.listReplication()).toMatchObject([{ bucket: 'runs', home: 'east' }]);
+  });
+
+  test('shows a limit in both sites, and who has set it', async () => {
+    await using sites = await startJoinedSites(['east', 'west'], { adminListen: '127.0.0.1:0', volumes: 1 });
+    const { east, west } = sites;
+    await using visit = await browser.open(east.admin, east.server.credentials, '/sites?action=limit:west');
+    await visit.page.getByLabel('MiB per second').fill('9'.repeat(12));
+    await visit.page.getByText('Enter a number from').waitFor();
+    await visit.page.getByLabel('MiB per second').fill('10');
+    await visit.confirm('Save');
+    await using other = await browser.open(west.admin, west.server.credentials, '/sites');
+    await other.section('Group').getByText('set by east').waitFor();
+    expect(await other.section('Group').textContent()).toMatch(/up to 10\S* MiB\/s/);
+    await choose(other, 'site east', 'Limit the bandwidth');
+    await other.page.getByText('only that site can raise its own').waitFor();
+    await other.review('sites-limit');
+  });
+
+  test.each(['failover:runs', 'take-over:east'])('%s carries out only the plan that it shows', async (action) => {
+    await using sites = await startJoinedSites(['east', 'west', 'north'], { adminListen: '127.0.0.1:0', volumes: 1 });
+    const { east, west, north } = sites;
+    await east.client().createBucket({ Bucket: 'runs' });
+    await east.admin.replicateBucket({ bucket: 'runs', sites: ['west', 'north'] });
+    await expect.poll(async () => (await west.admin.listReplication())[0]?.links[0]?.state).toBe('in-sync');
+    await using visit = await browser.open(west.admin, west.server.credentials, `/sites?action=${action}`);
+    const { page } = visit;
+    await page.getByText('s3://runs: moves from site east to west').waitFor();
+    await east.stop();
+    await page.getByText('s3://runs: site east cannot hand it over').waitFor();
+    await page.getByLabel('to confirm').fill(action === 'failover:runs' ? 'runs' : 'east');
+    await page.getByLabel('I accept this').check();
+
+    // The second site is lost between the click and its request, so the page cannot know of that.
+    const loseNorth = (route: Route) => north.stop().then(() => route.continue());
+    const force = page.getByRole('button', { name: 'Force the failover' });
+    await expect.poll(() => force.isEnabled()).toBe(true);
+    await page.route(/failOver|previewTakeOver/, loseNorth, { times: 1 });
+    await force.click();
+    await page.getByText('the plan has changed').waitFor();
+    await page.getByText('Site north does not answer either').waitFor();
+    expect(await page.getByLabel('I accept this').isChecked()).toBe(false);
+    expect(await west.admin.listReplication()).toMatchObject([{ home: 'east' }]);
+    await page.getByLabel('I accept this').check();
+    await visit.confirm('Force the failover');
+    await page.getByText('choose “Fail back” on its Sites page').waitFor();
+  });
+
+  test('does not show a link as healthy while the cold volumes of its replica fail', async () => {
+    await using sites = await startJoinedSites(['east', 'west'], { adminListen: '127.0.0.1:0', volumes: 1 });
+    const { east, west } = sites;
+    const [bucket, path] = ['runs', join(west.directory, '..', 'hdd')];
+    await east.admin.createBucket({ bucket });
+    await east.admin.replicateBucket({ bucket, sites: ['west'] });
+    const [first] = (await west.admin.status()).volumes;
+    await west.admin.addVolume({ path, kind: 'hdd', force: true });
+    for (const change of [{ placement: `${first?.kind}=1` }, { placement: 'hdd=1', copies: 1, cold: true }])
+      await Array.fromAsync(west.admin.placeBucket({ bucket, force: true, ...change }));
+    await west.stop();
+    await rename(path, `${path}-away`);
+    await west.start();
+    await using visit = await browser.open(east.admin, east.server.credentials, '/sites');
+    const badge = visit.section('Replicated buckets').getByText('in sync, cold volumes have failed');
+    expect(await badge.getAttribute('data-tone')).toBe('warn');
+    await visit.review('sites-cold');
+  });
+
+  test('warns in an open dialog about a site that is lost', async () => {
+    await using sites = await startJoinedSites(['east', 'west'], { adminListen: '127.0.0.1:0', volumes: 1 });
+    await using visit = await browser.open(sites.east.admin, sites.east.server.credentials, '/sites?action=protect');
+    await visit.page.getByRole('checkbox', { name: 'west' }).waitFor();
+    await sites.west.stop();
+    await visit.page.getByRole('dialog').getByText('Site west does not answer').waitFor();
   });
 });

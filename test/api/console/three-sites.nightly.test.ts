@@ -138,9 +138,8 @@ describe.skipIf(noBrowser)(`the page Sites with three sites${needsBrowser}`, () 
     await choose(visit, 'site east', 'Take over from this site');
     await page.getByText('s3://runs: moves from site east to west').waitFor();
     await east.stop();
+    await page.getByText('s3://runs: site east cannot hand it over').waitFor();
     await page.getByLabel('to confirm').fill('east');
-    await page.getByRole('dialog').getByRole('button', { name: 'Take over' }).click();
-    await page.getByText('a step needs force now').waitFor();
     await page.getByLabel('I accept this').check();
     expect(await bucketAt(west, 'runs')).toMatchObject({ home: 'east' });
     await visit.confirm('Force the failover');

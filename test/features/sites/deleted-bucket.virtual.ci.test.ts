@@ -73,7 +73,7 @@ test('a bucket returns to its home with its 200 objects and its settings', async
   expect(await copyset(west, 'undo s3://runs --since 1h --dry-run')).toContain(
     'Would bring back bucket runs. Would restore 200 versions',
   );
-  expect(await copyset(east, 'undo s3://runs --since 1h')).toContain('Run the same command in site west');
+  expect(await copyset(east, 'undo s3://runs --since 1h')).toContain('Undo the deletes in site west');
   expect(await copyset(east, 'status')).toMatch(/Bucket runs was deleted.*in site west/);
   expect(await copyset(west, 'undo s3://runs --since 1s')).toContain('was deleted before that time');
   for (const node of [east, west])

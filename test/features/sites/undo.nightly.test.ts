@@ -87,7 +87,7 @@ describeClient('awscli', await pythonTool('awscli'), ({ python }) => {
     await expect.poll(status, patiently).toContain('Bucket runs has lost 100 of its 100 objects');
     expect(await status()).toContain('Keeping 100 deleted versions (5.2 MiB) of s3://runs for 1 d');
     expect(await west.admin.listBuckets()).toMatchObject([{ name: Bucket, usedBytes: 0 }]);
-    expect((await copyset(east, 'undo s3://runs --since 1h')).err).toContain('Run the same command in site west');
+    expect((await copyset(east, 'undo s3://runs --since 1h')).err).toContain('Undo the deletes in site west');
     const [, remedy = ''] = /`copyset (undo s3:\/\/runs\/data\/ --since \S+) --dir /.exec(await status()) ?? [];
 
     // Only the replica has the data now, and the master key of the deleted objects is replaced.

@@ -15,7 +15,9 @@ test('the home says that a replica has become independent, and takes it back onl
     await sites.home.start();
     await sites.until('the link has stopped', async () => (await sites.link('a')).state === 'stopped');
     expect((await sites.link('a')).problem).toContain('Site b has an independent bucket runs');
-    await expect(sites.replication().replicate(bucket, { sites: ['b', 'c'] })).rejects.toThrow('with --force');
+    await expect(sites.replication().replicate(bucket, { sites: ['b', 'c'] })).rejects.toMatchObject({
+      details: { losses: [expect.stringContaining('Site b has an independent bucket runs')] },
+    });
     expect((await sites.store('b').headBucket(bucket)).replicaOf).toBeUndefined();
     expect(await sites.store('c').listBuckets()).toEqual([]);
     await sites.replication().replicate(bucket, { sites: ['b'] }, { force: true });
@@ -70,7 +72,7 @@ test('a restored home without a complete copy points to the sites that have one'
     await sites.settled('a', 'b');
     await restore();
     await sites.until('site a has noticed', async () => (await sites.status('a')).hold === 'restored');
-    const advice = '`copyset failover runs --force` in another site';
+    const advice = '`copyset failover runs --force`) in another site';
     await expect(sites.replication('a').takeOver(bucket, { force: true })).rejects.toThrow(advice);
     await sites.replication('b').takeOver(bucket, { force: true });
   }));
@@ -87,7 +89,7 @@ test('a replica without a complete copy points to the restored home', () =>
     await sites.stoppedIn('b');
     await restore();
     await sites.until('site a has noticed', async () => (await sites.status('a')).hold === 'restored');
-    const advice = '`copyset failover runs --force` in site a';
+    const advice = '`copyset failover runs --force`) in site a';
     await expect(sites.replication('b').takeOver(bucket, { force: true })).rejects.toThrow(advice);
     await sites.replication('a').takeOver(bucket, { force: true });
   }));

@@ -67,7 +67,7 @@ test('deletes are undone after garbage collection, and later writes and other pr
     for (const site of 'ab') await sites.collect(site);
     expect(countBlocks(sites.site('a'))).toBe(1);
 
-    await expect(undo(sites, 'a')).rejects.toThrow('Run the same command in site b');
+    await expect(undo(sites, 'a')).rejects.toThrow('Undo the deletes in site b');
     expect(await undo(sites, 'b', { sinceMs, dryRun: true })).toMatchObject({ restored: 3, skipped: 1 });
     expect(sites.keys('a')).toEqual(['data/again']);
     expect(await undo(sites, 'b', { prefix: 'data/' })).toMatchObject({ restored: 2, skipped: 1, failed: 0 });
@@ -221,7 +221,7 @@ test('in a multi-primary bucket, an undo does not hide a write that has not reac
     await sites.settled('a', 'b', 'c');
     await remove(sites, 'c', 'x', 'y', 'z');
     await sites.settled('a', 'b', 'c');
-    await expect(undo(sites, 'c')).rejects.toThrow('Run the same command in site a or b');
+    await expect(undo(sites, 'c')).rejects.toThrow('Undo the deletes in site a or b');
     sites.cutOff('c');
     await sites.write('c', 'x', 'later');
     await sites.clock.sleep(1_000);

@@ -8,6 +8,7 @@ import type { GroupStatus } from '../../../contracts/admin/group-service.ts';
 import {
   type BucketLink,
   type BucketReplicationStatus,
+  caveatsOf,
   type LinkStatus,
   linksOf,
   nameBuckets,
@@ -102,5 +103,5 @@ function describeTogether(links: readonly BucketLink[], nowMs: number): string {
     watermarks.length < links.length
       ? `no complete copy is confirmed in site ${site}`
       : `everything written before ${printTime(Math.min(...watermarks), nowMs)} is durable in site ${site}`;
-  return [describeState(links), durable, ...describeSaved(links)].join('; ');
+  return [[describeState(links), ...caveatsOf(links)].join(', '), durable, ...describeSaved(links)].join('; ');
 }

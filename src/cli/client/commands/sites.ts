@@ -7,7 +7,12 @@ import { KiB } from '../../../base/units.ts';
 import { type Command, exitCodes } from '../../../clients/terminal/command.ts';
 import { printSkew } from '../../../clients/terminal/describe-links.ts';
 import { printBytes, printDuration, printTable } from '../../../clients/terminal/print.ts';
-import type { GroupSiteStatus, GroupStatus, GroupTakeOver } from '../../../contracts/admin/group-service.ts';
+import {
+  type GroupSiteStatus,
+  type GroupStatus,
+  type GroupTakeOver,
+  limitsOf,
+} from '../../../contracts/admin/group-service.ts';
 import { defineCommand } from '../options/table.ts';
 import { siteVerify } from './verify-sites.ts';
 
@@ -166,11 +171,15 @@ const protect = defineCommand({
   },
 });
 
-function printGroup({ home, activeSite, sites, invitations, problems }: GroupStatus): string {
+function printGroup({ self, home, activeSite, sites, invitations, problems }: GroupStatus): string {
   const withRoles = ({ name }: GroupSiteStatus) => {
     const roles = [...(name === home ? ['home'] : []), ...(name === activeSite ? ['active'] : [])];
     return roles.length === 0 ? name : `${name} (${roles.join(', ')})`;
   };
+  const printLimits = (site: GroupSiteStatus) =>
+    limitsOf(site, self)
+      .map(({ setBy, bytesPerSecond }) => `${printBytes(bytesPerSecond)}/s (set by ${setBy})`)
+      .join(', ');
   const nowMs = systemClock.wallMs();
   const standbyColumn = { head: 'PROTECTED BY', cell: ({ standby }: GroupSiteStatus) => standby ?? '' };
   const table = printTable<GroupSiteStatus>(
@@ -182,7 +191,7 @@ function printGroup({ home, activeSite, sites, invitations, problems }: GroupSta
         cell: ({ lastContactMs: ms }) => (ms ? `${printDuration(Math.max(0, nowMs - ms))} ago` : ''),
       },
       { head: 'CLOCK', cell: ({ clockSkewMs }) => (clockSkewMs === undefined ? '' : printSkew(clockSkewMs)) },
-      { head: 'LIMIT', cell: ({ limitBytesPerSecond: rate }) => (rate === undefined ? '' : `${printBytes(rate)}/s`) },
+      { head: 'LIMIT', cell: printLimits },
       ...(sites.some(({ standby }) => standby !== undefined) ? [standbyColumn] : []),
       { head: 'ADDRESSES', cell: ({ addresses }) => addresses.join(', ') },
     ],

@@ -156,12 +156,13 @@ function describe(ends: Pick<LinkStatus, 'from' | 'to'>, report: Known, nowMs: n
   const { watermarkMs, pendingChanges, pendingBytes, contactMs, savedBytes } = report;
   const state = stateOf(report, nowMs);
   const stop: Partial<Known> = state === 'unreachable' ? {} : report;
+  // A scan that has stopped at a version of the replica's own has counted the rest without comparing it.
+  const isKnown = report.applied !== undefined && remedyOf(report) !== 'rejoin';
   return {
     ...ends,
     state,
     watermarkMs,
-    pendingChanges,
-    pendingBytes,
+    ...(isKnown ? { pendingChanges, pendingBytes } : { pendingChanges: 0, pendingBytes: 0, isPendingUnknown: true }),
     savedBytes,
     lastContactMs: contactMs,
     hasColdFailure: stop.hasColdFailure,

@@ -1,8 +1,10 @@
 /** The changes that an operator makes to a group, apart from invitations and joins. */
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, needsForce } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import { KiB } from '../../../base/units.ts';
+import { orRun } from '../../../contracts/admin/advice.ts';
 import type { PairChange } from '../../../contracts/admin/group-service.ts';
 import { type GroupRecord, groupKey, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { commitEach, type Stored, scanRecords, unchanged } from '../../../store/catalog/stored.ts';
@@ -55,7 +57,7 @@ export function protectPair(
     if (site.id === group.self && !hasArbiter) throw new CopysetError('request.invalid', needsArbiter);
     const partner = partnerOf(group, site)?.name;
     if (partner === undefined) continue;
-    const advice = `End that first with ${cmd`copyset site protect ${site.name} ${partner} --stop`}`;
+    const advice = `End that pair first ${orRun(cmd`copyset site protect ${site.name} ${partner} --stop`)}`;
     throw new CopysetError('precondition_failed', `Site ${site.name} is paired with site ${partner}. ${advice}`);
   }
   const atMs = pairingTimeMs([one, other], nowMs);

@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { needsForce } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
+import { orRun } from '../../../contracts/admin/advice.ts';
 import { nameBuckets } from '../../../contracts/admin/replication-status.ts';
 import { selfOf } from '../../../store/catalog/records/group.ts';
 import { refuseToAbandon } from './changes.ts';
@@ -50,7 +51,8 @@ export async function refuseReplacement(departures: Departures, name: string, op
   if (homed.length === 0) return;
   refuse([
     `Site ${name} is the home of ${nameBuckets(homed.map((each) => ({ bucket: each.name })))}. A replacement would ` +
-      `lock it out, with the writes that it has not replicated. First run ${cmd`copyset failover --from ${name}`}.`,
+      `lock it out, with the writes that it has not replicated. First take over from it ` +
+      `${orRun(cmd`copyset failover --from ${name}`)}.`,
   ]);
 }
 

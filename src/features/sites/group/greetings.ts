@@ -23,7 +23,7 @@ import { type Greeting, type GreetingAnswer, greeting, type Page, type PageReque
 import { idOfCaller } from './pair-keys.ts';
 import type { GroupPosition } from './records.ts';
 import { followRevocations } from './revocations.ts';
-import { isHome, mergeSites, peersOf, withoutSite, withSite } from './site-list.ts';
+import { isHome, limitFor, mergeSites, peersOf, withoutSite, withSite } from './site-list.ts';
 import { adoptTerm, isLater, termOf } from './term.ts';
 
 /** The outcome of this node's latest greetings to one site. */
@@ -38,6 +38,8 @@ export type Contact = {
   readonly formerHome?: string | undefined;
   /** Set if the site says that two stores greet as this one. */
   readonly duplicates?: readonly string[] | undefined;
+  /** The bandwidth limit that the site has set for this one. */
+  readonly limitBytesPerSecond?: number | undefined;
   /** Why the last greeting failed. */
   readonly failure?: CopysetError | undefined;
   /** Why the site list and the access keys could not be copied from the site, although it answers. */
@@ -187,6 +189,7 @@ export class Greetings {
       term: termOf(group),
       formatLevel,
       formerHome: group.formerHome,
+      limitBytesPerSecond: limitFor(group, peer.name),
       duplicates: isMember ? await this.#noteGreeter(request, peer, options) : undefined,
     };
   }
@@ -237,6 +240,7 @@ export class Greetings {
         clockSkewMs,
         formerHome: answer.formerHome,
         duplicates: answer.duplicates,
+        limitBytesPerSecond: answer.limitBytesPerSecond,
         failure: undefined,
         misses: 0,
         waitingSinceMs: undefined,

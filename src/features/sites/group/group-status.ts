@@ -6,7 +6,7 @@ import type { GroupSiteStatus, GroupStatus } from '../../../contracts/admin/grou
 import { type Issue, issue, messagesOf } from '../../../contracts/admin/issues.ts';
 import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import type { Contact } from './greetings.ts';
-import { homeOf, isHome, membersOf, partnerOf, peersOf, removedError } from './site-list.ts';
+import { homeOf, isHome, limitFor, membersOf, partnerOf, peersOf, removedError } from './site-list.ts';
 
 /** If clocks differ by more than this, watermarks mislead, and the earlier of two concurrent writes often wins. */
 const maxSkewMs = 5_000;
@@ -28,14 +28,14 @@ export function describeGroup(group: GroupRecord, facts: GroupFacts): GroupStatu
     const { name, number, addresses } = site;
     const standby = partnerOf(group, site)?.name;
     if (site.id === group.self) return { name, number, addresses, standby, state: 'this-site' };
-    const { lastContactMs, clockSkewMs, failure } = contactWith(site);
+    const { lastContactMs, clockSkewMs, failure, limitBytesPerSecond: peerLimitBytesPerSecond } = contactWith(site);
     const reachable = lastContactMs === undefined || failure !== undefined ? 'connecting' : 'connected';
     const state = isRemoved || (failure !== undefined && isFailing(site)) ? 'unreachable' : reachable;
-    const limitBytesPerSecond = group.limits.find((limit) => limit.site === name)?.bytesPerSecond;
+    const limits = { limitBytesPerSecond: limitFor(group, name), peerLimitBytesPerSecond };
     const cause = state === 'unreachable' && failure !== undefined ? describeCause(name, failure) : undefined;
     const isRefusing = (cause !== undefined && failure?.code === 'site.refused') || undefined;
     const contact = { state, lastContactMs, clockSkewMs, failure: cause, isRefusing } as const;
-    return { name, number, addresses, standby, ...contact, limitBytesPerSecond };
+    return { name, number, addresses, standby, ...contact, ...limits };
   };
   const { formerHome } = isHome(group) ? group : contactWith(homeOf(group));
   const issues = [

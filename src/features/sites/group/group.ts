@@ -34,7 +34,7 @@ import { answerHandOver, noteFormerHome, type TakeOverInput, takeOver } from './
 import { findCaller, findRoute } from './pair-keys.ts';
 import type { Revocation } from './records.ts';
 import { findUnconfirmed, followRevocations, revokeHere } from './revocations.ts';
-import { forcedOutOf, homeOf, isHome, membersOf, partnerOf, peersOf, removedError } from './site-list.ts';
+import { forcedOutOf, homeOf, isHome, limitFor, membersOf, partnerOf, peersOf, removedError } from './site-list.ts';
 import { connectToPeers, type PeerClient } from './wire/connect.ts';
 import { listenForPeers } from './wire/listen.ts';
 
@@ -69,7 +69,7 @@ export class Group {
     this.#dependents = dependents;
     const { clock, log, blockThreads, blockMemory, blockAnswerBytes } = deps;
     const records = new GroupRecords(deps);
-    const limitOf = (name: string) => records.latest?.group.limits.find(({ site }) => site === name)?.bytesPerSecond;
+    const limitOf = (name: string) => records.latest && limitFor(records.latest.group, name);
     const peers = connectToPeers({
       clock,
       log,

@@ -74,6 +74,8 @@ const greetingAnswerFields = {
   duplicates: optional(6, addressesField),
   /** The format level of the site's store. The caller raises its own to it. */
   formatLevel: optional(20, uintField),
+  /** The bandwidth limit that the site has set for the caller. The caller only shows it. */
+  limitBytesPerSecond: optional(21, uintField),
 };
 
 export type Greeting = RecordOf<typeof greetingFields>;

@@ -12,6 +12,7 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
+import { orForce, orRun } from '../../../contracts/admin/advice.ts';
 import type { GroupTakeOver } from '../../../contracts/admin/group-service.ts';
 import { type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
@@ -123,8 +124,9 @@ async function greetSites({ records, greetings }: MoveDependencies, sites: reado
 function needsForce({ name }: SiteEntry): CopysetError {
   return new CopysetError(
     'precondition_failed',
-    `The group's home, site ${name}, does not answer. To take over without it, add --force. Its last changes of ` +
-      'access keys may then be missing until it returns, so check with `copyset key ls` that no revoked key is left',
+    `The group's home, site ${name}, does not answer. To take over without it, force the move ${orForce}. ` +
+      'Its last changes of access keys may then be missing until it returns, so check that no revoked key is left ' +
+      orRun('`copyset key ls`'),
   );
 }
 

@@ -59,6 +59,11 @@ export function requireHome(group: GroupRecord, action: string): void {
   throw new CopysetError('site.not_home', `${action} is up to the group's home. Run the command at site ${name}`);
 }
 
+/** Returns the bandwidth limit that this site has set for another one. */
+export function limitFor({ limits }: GroupRecord, name: string): number | undefined {
+  return limits.find(({ site }) => site === name)?.bytesPerSecond;
+}
+
 export function removedError(group: GroupRecord): CopysetError {
   return new CopysetError(
     'precondition_failed',

@@ -107,9 +107,12 @@ export async function recordScanStart(
   return (await deps.writer.open(link.bucket.id, options)).head.record.start.sequence <= position.sequence;
 }
 
-/** Adds the changes in the log after the replica's position to those that its scan has left. */
+/**
+ * Adds the changes in the log after the replica's position to those that its scan has left. Without a position, the
+ * counts of the log say nothing, because they include the bucket's whole history.
+ */
 export function pendingOf(report: LinkReport | undefined, end: LogPosition) {
-  const from = report?.applied ?? { changes: 0, bytes: 0 };
+  const from = report?.applied ?? end;
   return {
     pendingChanges: (report?.pendingChanges ?? 0) + Math.max(0, end.changes - from.changes),
     pendingBytes: (report?.pendingBytes ?? 0) + Math.max(0, end.bytes - from.bytes),

@@ -2,6 +2,7 @@
 
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
+import { orRun } from '../../../contracts/admin/advice.ts';
 import { type LinkRemedy, linkRemedies } from '../../../contracts/admin/replication-status.ts';
 import { isWriter, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { setAsideBucketName } from './holding-buckets.ts';
@@ -12,9 +13,9 @@ export function notShared(bucket: string, site: string): CopysetError {
   return stopUntil(
     'failover',
     `Site ${site} no longer replicates bucket ${bucket}. The bucket may have been deleted there, or the site was`,
-    `rebuilt. To make another site the home, and give up the writes that only site ${site} had, run`,
-    `${cmd`copyset failover ${bucket} --force`} there. To keep a copy as an independent bucket, run`,
-    `${cmd`copyset bucket replicate ${bucket} --stop --force`} in its site`,
+    `rebuilt. To make another site the home, and give up the writes that only site ${site} had, force a failover`,
+    `there ${orRun(cmd`copyset failover ${bucket} --force`)}. To keep a copy as an independent bucket, stop`,
+    `replicating in its site ${orRun(cmd`copyset bucket replicate ${bucket} --stop --force`)}`,
   );
 }
 
@@ -30,9 +31,8 @@ export function homeWasRestored(bucket: string, home: string): CopysetError {
   return stopUntil(
     'failover',
     `Site ${home} has lost changes of bucket ${bucket} that other sites have received, so it refuses requests. It`,
-    `was probably restored from an old copy. Run ${cmd`copyset failover ${bucket} --force`} in the site ` +
-      'whose copy should',
-    `win: in a replica to keep those changes, or in site ${home} to go back to the old copy`,
+    `was probably restored from an old copy. Force a failover ${orRun(cmd`copyset failover ${bucket} --force`)}`,
+    `in the site whose copy should win: in a replica to keep those changes, or in site ${home} to go back to the old copy`,
   );
 }
 
@@ -61,7 +61,8 @@ export function wouldBreakRetention(link: LinkEnds, key: string, { sites }: Repl
   return stopUntil(
     'wait-or-rejoin',
     `${lines.join(' ')}.`,
-    `To set the version aside instead, run ${cmd`copyset bucket rejoin ${link.bucket}`} in site ${link.replica}`,
+    `To set the version aside instead, rejoin in site ${link.replica}`,
+    orRun(cmd`copyset bucket rejoin ${link.bucket}`),
   );
 }
 
@@ -72,12 +73,16 @@ export function nameTaken(bucket: string, site: string): CopysetError {
 
 export function independentCopy(bucket: string, site: string): CopysetError {
   const { message } = stop(
-    `Site ${site} has an independent bucket ${bucket}, which clients may be writing to. Run \`copyset bucket replicate`,
-    `${bucket}\` in the home with --force and a list of sites. If the list leaves ${site} out, its bucket stays as it`,
-    'is. Otherwise that bucket becomes a replica again: its own writes stop being visible, and a rejoin sets',
-    'them aside',
+    `Site ${site} has an independent bucket ${bucket}, which clients may be writing to. In the home, choose the`,
+    `bucket's sites again ${orRun(cmd`copyset bucket replicate ${bucket} --sites SITES --force`)}. If you leave ${site}`,
+    'out, its bucket stays as it is. Otherwise that bucket becomes a replica again: its own writes stop being visible,',
+    'and a rejoin sets them aside',
   );
-  return new CopysetError('precondition_failed', message);
+  return new CopysetError('precondition_failed', message, { details: { reason: 'independent' } });
+}
+
+export function isIndependentCopy(error: unknown): boolean {
+  return isCopysetError(error, 'precondition_failed') && error.details.reason === 'independent';
 }
 
 /**
@@ -87,8 +92,8 @@ export function independentCopy(bucket: string, site: string): CopysetError {
 export function replicatedElsewhere({ name, sites: { self, home } }: ReplicatedBucket): CopysetError {
   const { message } = stop(
     `Site ${self} has a copy of bucket ${name} from an earlier replication with the home ${home}, and that copy may be`,
-    `newer than this one. \`copyset status\` in site ${self} says how to keep it. To give it up instead, first run`,
-    `${cmd`copyset bucket replicate ${name} --stop --force`} there`,
+    `newer than this one. The status of site ${self} says how to keep it. To give it up instead, first stop`,
+    `replicating there ${orRun(cmd`copyset bucket replicate ${name} --stop --force`)}`,
   );
   return new CopysetError('already_exists', message);
 }
@@ -108,9 +113,8 @@ export function remedyOf({ remedy }: { readonly remedy?: unknown }): LinkRemedy 
 
 function rejoinAdvice({ bucket, home, replica }: LinkEnds): string {
   return (
-    `Run ${cmd`copyset bucket rejoin ${bucket}`} in site ${replica}. It makes the replica equal to the ` +
-    'bucket in site ' +
-    `${home}, and moves what only the replica has to bucket ${setAsideBucketName(bucket)}`
+    `Rejoin in site ${replica} ${orRun(cmd`copyset bucket rejoin ${bucket}`)}. That makes the replica equal to the ` +
+    `bucket in site ${home}, and moves what only the replica has to bucket ${setAsideBucketName(bucket)}`
   );
 }
 

@@ -1,7 +1,9 @@
 /** Creates this site's copy of a bucket that its home offers. */
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
+import { orRun } from '../../../contracts/admin/advice.ts';
 import { checkBucketName } from '../../../contracts/s3/names.ts';
 import { findPlaceholder, isEmpty, planNewBucket, removePlaceholder } from '../../../store/catalog/buckets.ts';
 import { findPredecessor } from '../../../store/catalog/kept.ts';
@@ -119,7 +121,7 @@ export async function requireBelowBucketLimit(
   options: CallOptions,
 ): Promise<void> {
   if ((await context.buckets.where(isReplicated, options)).length < limits.maxBuckets) return;
-  const hint = 'use prefixes of fewer buckets, or end a replication with `copyset bucket replicate BUCKET --stop`';
+  const hint = `use prefixes of fewer buckets, or stop replicating one ${orRun('`copyset bucket replicate BUCKET --stop`')}`;
   const problem = `Site ${name} has ${counted(limits.maxBuckets, 'replicated bucket')}, which is the limit`;
   throw new CopysetError('request.too_large', problem, { details: { hint } });
 }

@@ -16,7 +16,7 @@ import { changedRoles, checkRoles, guaranteesLost } from '../protocol/core/chang
 import { hasSameSiteRole, haveSameRoles, ticketOf } from '../protocol/core/roles.ts';
 import type { SiteDependencies } from '../protocol/dependencies.ts';
 import { offerBucket } from '../protocol/messages.ts';
-import { rolesChanged } from '../protocol/problems.ts';
+import { isIndependentCopy, rolesChanged } from '../protocol/problems.ts';
 import type { ForcedOptions, RoleChange } from '../replication.ts';
 import { requireBelowBucketLimit } from './accept-offer.ts';
 import { withCurrentRoles } from './agree.ts';
@@ -79,18 +79,20 @@ export async function trySetRoles(
         if (isNeeded || !isCopysetError(error) || (isNamed && error.code !== 'site.unreachable')) throw error;
       },
     );
-  const offerToAll = (bucket: BucketRecord, onlyChecks: boolean) =>
-    Promise.all(planned.replicas.map((site) => offerTo(site, bucket, onlyChecks)));
   // In this check, `isFromOption` tells the other site that the bucket is still a placeholder.
   const isFromOption = (await isPlaceholder(context.kv, record, options)) || undefined;
-  const checkOffers = () => offerToAll({ ...record, isFromOption, sites: planned }, true);
-  const losses = force === true ? [] : lossesOf(record, planned);
-  if (losses.length > 0) {
-    // The refusal names everything that `--force` would accept.
-    const refusals = await checkOffers().then(() => [], sentencesOfRefusal);
-    throw needsForce([...losses, ...(await standbyRisks(deps, record, planned, options)), ...refusals]);
-  }
-  await checkOffers();
+  const checkOffer = (site: string) =>
+    offerTo(site, { ...record, isFromOption, sites: planned }, true).then(
+      () => [],
+      (error: unknown) => {
+        if (change.sites === undefined || !isIndependentCopy(error)) throw error;
+        return [lossOfIndependentCopy(record.name, site)];
+      },
+    );
+  // The refusal names everything that `--force` would accept.
+  const copies = (await Promise.all(planned.replicas.map(checkOffer))).flat();
+  const losses = force === true ? [] : [...lossesOf(record, planned), ...copies];
+  if (losses.length > 0) throw needsForce([...losses, ...(await standbyRisks(deps, record, planned, options))]);
   if (isDryRun === true) return;
   if (removesOnlyAtHome(record)) await requireSites(deps, added, options);
   const drained = await collectWrites(deps, record, planned, { ...options, force });
@@ -108,12 +110,15 @@ export async function trySetRoles(
     if (!isReplicated(bucket)) return { sites };
     return { sites, also: await releaseStandby(deps, bucket, sites, { ...options, force: overrulesArbiter }) };
   };
-  await offerToAll(await storeSites(deps, record, transition, options), false);
+  const stored = await storeSites(deps, record, transition, options);
+  await Promise.all(planned.replicas.map((site) => offerTo(site, stored, false)));
 }
 
-function sentencesOfRefusal(error: unknown): string[] {
-  if (!isCopysetError(error, 'precondition_failed')) throw error;
-  return [`${error.message}.`];
+function lossOfIndependentCopy(bucket: string, site: string): string {
+  return (
+    `Site ${site} has an independent bucket ${bucket}, which clients may be writing to. It would become a replica ` +
+    'again: objects that were deleted there return, and its own writes stop being visible. A rejoin sets those aside.'
+  );
 }
 
 function checkHome(bucket: BucketRecord): void {

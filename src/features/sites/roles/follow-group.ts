@@ -8,6 +8,7 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { cmd } from '../../../base/shell.ts';
+import { orRun } from '../../../contracts/admin/advice.ts';
 import { nameBuckets } from '../../../contracts/admin/replication-status.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
@@ -77,13 +78,14 @@ export async function lossesWithout(deps: SiteDependencies, group: GroupView, si
   const losses = [
     homeOf.length > 0 &&
       `Site ${site} is the home of ${named(homeOf)}, which would accept no writes and lack those that have not been ` +
-        `replicated. To avoid that, first run ${cmd`copyset failover --from ${site}`} in another site.`,
+        `replicated. To avoid that, first take over from it in another site ${orRun(cmd`copyset failover --from ${site}`)}.`,
     standbyOf.length > 0 &&
       `Site ${site} is the standby of ${named(standbyOf)}, whose acknowledged writes could then be lost with the ` +
-        'home. To avoid that, first choose another one with `copyset bucket replicate BUCKET --standby SITE`.',
+        `home. To avoid that, first choose another one ${orRun('`copyset bucket replicate BUCKET --standby SITE`')}.`,
     writerOf.length > 0 &&
       `Site ${site} accepts writes to ${named(writerOf)}, and its last ones may never be replicated. To avoid that, ` +
-        "first run `copyset bucket replicate BUCKET --no-multi-primary` at the bucket's home, which collects them.",
+        "first end multi-primary writes at the bucket's home, which collects them " +
+        `${orRun('`copyset bucket replicate BUCKET --no-multi-primary`')}.`,
   ];
   return losses.filter((loss) => loss !== false);
 }

@@ -5,6 +5,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { counted } from '../../../base/text/counted.ts';
+import { orForce } from '../../../contracts/admin/advice.ts';
 import type { UploadId } from '../../../contracts/storage/ids.ts';
 import { locksInForce, revokeLocks } from '../../../store/catalog/app-locks.ts';
 import { abortUploadsIf } from '../../../store/catalog/lifecycle/expire.ts';
@@ -51,7 +52,8 @@ export async function endLost(target: Partner, options: CallOptions & { readonly
     // Clients choose the keys, so they must neither control a terminal nor look like a command that we recommend.
     const names = `${keys.map((key) => encodeURI(key)).join(', ')}${uploads > keys.length ? ' and others' : ''}`;
     const problem = `The move would abort ${counted(uploads, 'open upload')} that site ${site} cannot continue`;
-    throw new CopysetError('precondition_failed', `${problem}: ${names}. Wait until they end, or add --force`);
+    const advice = `Wait until they end, or force the move ${orForce}`;
+    throw new CopysetError('precondition_failed', `${problem}: ${names}. ${advice}`);
   }
   // No site has a copy of the other uploads, so garbage collection can abort them later.
   const isDue = (now: BucketRecord, { id }: UploadRecord) => now.sites?.hold === 'moving' && logged.has(id);

@@ -1,7 +1,9 @@
 /** The commit with which a site makes itself the home of a bucket, without the old home. */
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
+import { orRun } from '../../../contracts/admin/advice.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { isWriter, linkCodec, linkKey, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
@@ -56,10 +58,11 @@ export function raiseEpoch(
  * the restored home, whose copy may be complete although other sites cannot see that.
  */
 export function incomplete({ name, sites: { home, self } }: ReplicatedBucket, isRestored: boolean): CopysetError {
-  const keep = `keep what this site has with ${cmd`copyset bucket replicate ${name} --stop --force`}`;
+  const stop = cmd`copyset bucket replicate ${name} --stop --force`;
+  const keep = `stop replicating to keep what this site has ${orRun(stop)}`;
   const problem = isRestored
     ? `This site's copy of bucket ${name} is in the middle of a scan, which cannot end because site ${home} was ` +
-      `restored from an old copy. Run ${cmd`copyset failover ${name} --force`} in ` +
+      `restored from an old copy. Force a failover ${orRun(cmd`copyset failover ${name} --force`)} in ` +
       `${home === self ? 'another site' : `site ${home}`}. If that site has no complete copy either, ${keep}`
     : `No site that answers has a complete copy of bucket ${name}, because each is in the middle of a scan. Bring ` +
       `site ${home} back, or ${keep}`;

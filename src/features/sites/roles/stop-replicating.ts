@@ -2,9 +2,11 @@
  * `copyset bucket replicate --stop` makes this site's copy an independent bucket that accepts writes. It is the only
  * command that turns one bucket into two, so it needs `--force` while the copy still belongs to a replicated bucket.
  */
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, needsForce } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
+import { orRun } from '../../../contracts/admin/advice.ts';
 import { newId } from '../../../contracts/storage/ids.ts';
 import { findBucket, isEmpty } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
@@ -70,7 +72,8 @@ async function findLosses(deps: SiteDependencies, bucket: ReplicatedBucket, opti
   if (hold === 'restored')
     return [
       `This site was restored from an old copy, so the other sites have newer changes of bucket ${name}. To keep ` +
-        `one bucket, run ${cmd`copyset failover ${name} --force`} in the site whose copy should win instead.`,
+        `one bucket, force a failover in the site whose copy should win instead ` +
+        `${orRun(cmd`copyset failover ${name} --force`)}.`,
     ];
   if (home === self && dropped === undefined) {
     const after = independent(sites, '');
@@ -81,7 +84,8 @@ async function findLosses(deps: SiteDependencies, bucket: ReplicatedBucket, opti
     // A home that lacks the bucket may have replaced a site that is only cut off, and still accepts writes.
     dropped === undefined &&
       `Bucket ${name} would accept writes here and in its other sites, and neither would see those of the other. If ` +
-        `site ${home} is down or has lost the bucket, run ${cmd`copyset failover --from ${home}`} instead.`,
+        `site ${home} is down or has lost the bucket, take over from it instead ` +
+        `${orRun(cmd`copyset failover --from ${home}`)}.`,
     isIncomplete === true &&
       !(await isEmpty(deps.context.kv, bucket, options)) &&
       `This copy of bucket ${name} is incomplete. A scan copies objects out of order, so it may have a checkpoint's ` +

@@ -14,6 +14,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
+import { orForce, orRun } from '../../../contracts/admin/advice.ts';
 import type { TakeOver } from '../../../contracts/admin/replication-status.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
@@ -96,7 +97,7 @@ export async function takeOver(deps: SiteDependencies, name: string, request: Ta
     // has won. Forcing again would overrule that site, which only the operator may decide.
     if (plans.at(-1)?.kind === 'forced' && plans.at(-1)?.via === undefined) break;
   }
-  const advice = 'Run `copyset status` to see which site is the home now';
+  const advice = `Check which site is the home now ${orRun('`copyset status`')}`;
   throw new CopysetError('conflict', `The sites of bucket ${name} changed during the failover. ${advice}`);
 }
 
@@ -122,7 +123,7 @@ function explainFailedMove({ name, sites: { home } }: ReplicatedBucket) {
     const problem = `Site ${home} could not hand over bucket ${name}: ${cause.message}`;
     const advice =
       cause.code === 'timeout'
-        ? 'Try again when `copyset status` shows that its links are in sync, or pause the clients that write to it'
+        ? 'Try again when its links are in sync, or pause the clients that write to it'
         : `A failover is forced only if the home is silent, so stop site ${home} if you cannot repair it`;
     throw new CopysetError(cause.code, `${problem}. ${advice}`, { cause });
   };
@@ -130,7 +131,7 @@ function explainFailedMove({ name, sites: { home } }: ReplicatedBucket) {
 
 function homeCannotHandOver({ name, sites: { home, self } }: ReplicatedBucket): CopysetError {
   const state = home === self ? 'was restored or replaced' : 'does not answer or accepts no writes';
-  const advice = `To fail over to site ${self} anyway, and perhaps lose recent writes, add --force`;
+  const advice = `To fail over to site ${self} anyway, and perhaps lose recent writes, force it ${orForce}`;
   return new CopysetError('precondition_failed', `Site ${home}, the home of bucket ${name}, ${state}. ${advice}`);
 }
 
@@ -203,7 +204,8 @@ function lacksData({ name, sites: { self } }: ReplicatedBucket): CopysetError {
   return new CopysetError(
     'precondition_failed',
     `Site ${self} cannot become the home of bucket ${name}, because it has lost objects or is still searching for ` +
-      'them. Run `copyset site verify --repair` to fetch them, and then see `copyset status` there',
+      `them. Verify the sites and repair the differences ${orRun('`copyset site verify --repair`')}, and then ` +
+      'check the status there',
   );
 }
 
@@ -215,7 +217,8 @@ function requireReturningStandby({ bucket: { name, sites }, copies }: Survey): v
     'precondition_failed',
     `Writes to bucket ${name} would fail, because site ${standby} would be its standby again, and is down or cannot ` +
       'store it. ' +
-      `Try again when it is back, or run \`copyset failback --stay\` and then ${cmd`copyset failover ${name}`}`,
+      `Try again when it is back, or fail back without moving anything ${orRun('`copyset failback --stay`')} ` +
+      `and then fail the bucket over ${orRun(cmd`copyset failover ${name}`)}`,
   );
 }
 

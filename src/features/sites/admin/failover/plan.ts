@@ -1,6 +1,7 @@
 /** Decides which steps a failover or a failback has, and which site carries out each. It does no I/O. */
 
 import { cmd } from '../../../../base/shell.ts';
+import { orRun } from '../../../../contracts/admin/advice.ts';
 import type { FailoverStep } from '../../../../contracts/admin/failover-service.ts';
 import type { GroupStatus } from '../../../../contracts/admin/group-service.ts';
 import { sitesOf } from '../../../../store/catalog/replicated.ts';
@@ -59,7 +60,7 @@ function stepsWithout(from: string, bucket: SurveyedBucket, { group, answering }
   const becomesStandby = home === from && standby?.site === to && copies.get(from) === 'writing';
   const reason =
     `Site ${from} ${becomesStandby ? 'becomes' : 'is'} its standby, so writes fail while that site is down. If you ` +
-    'stop it, run this command again with --force.';
+    'stop it, repeat the failover, and force it.';
   const note = { ...step, what: 'standby', kind: 'none', result: 'skipped', reason } as const;
   const wouldFail = (waitsForIt || becomesStandby) && !releasesLostStandby(roles);
   return [...(home === from ? [step] : []), ...(wouldFail ? [note] : [])];
@@ -71,9 +72,8 @@ function whyWritersStay({ name, roles }: SurveyedBucket, { from, to }: Pick<Fail
   if (roles.home === from)
     return (
       `${start} Until then, ${roles.readsLatest === true ? 'reads, ' : ''}conditional writes, locks and changes of ` +
-      `settings fail. If they cannot wait, run ${cmd`copyset failover ${name} --force`} in site ${to}, ` +
-      'which sets the ' +
-      `unreplicated writes of site ${from} aside.`
+      `settings fail. If they cannot wait, force a failover of this bucket in site ${to} ` +
+      `${orRun(cmd`copyset failover ${name} --force`)}, which sets the unreplicated writes of site ${from} aside.`
     );
   if (roles.readsLatest !== true) return undefined;
   return (

@@ -6,15 +6,18 @@
  * 3. The steps run (steps.ts). Each is complete in itself, so a repeated command plans only those that are left.
  */
 
+import { hash } from 'node:crypto';
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
 import { Semaphore } from '../../../../base/async/semaphore.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import {
+  type FailoverMode,
   type FailoverReport,
   type FailoverService,
   type FailoverStep,
   needsForce,
+  outlineOfPlan,
 } from '../../../../contracts/admin/failover-service.ts';
 import { listBuckets, withoutPlaceholders } from '../../../../store/catalog/buckets.ts';
 import { isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';
@@ -173,19 +176,22 @@ async function previewReturn(
   return previewed.takeOver?.kind === 'planned' ? previewed : step;
 }
 
-type Mode = { readonly force?: boolean; readonly dryRun?: boolean; readonly stay?: boolean };
-
 /** Reports the plan, and then each step that has ended. */
 async function* carryOut(
   deps: FailoverDependencies,
   steps: readonly FailoverStep[],
-  { force = false, dryRun = false, stay = false }: Mode,
+  { force = false, dryRun = false, stay = false, planId: confirmedId }: FailoverMode & { readonly stay?: boolean },
   options: CallOptions,
 ): AsyncGenerator<FailoverReport> {
+  const planId = hash('sha256', outlineOfPlan(steps));
+  if (confirmedId !== undefined && confirmedId !== planId)
+    throw new CopysetError('conflict', 'Nothing was done, because the plan has changed', {
+      details: { hint: 'read the new plan' },
+    });
   const open = steps.filter(({ result }) => result === 'previewed');
   const isRefused = !force && !dryRun && open.some(needsForce);
   const refuse = (step: FailoverStep): FailoverStep => (open.includes(step) ? { ...step, result: 'refused' } : step);
-  yield { isPlan: true, steps: isRefused ? steps.map(refuse) : steps };
+  yield { isPlan: true, steps: isRefused ? steps.map(refuse) : steps, planId };
   if (dryRun || isRefused) return;
   const slots = new Semaphore('steps of a failover', maxParallel, Number.POSITIVE_INFINITY);
   const run = (step: FailoverStep) => {

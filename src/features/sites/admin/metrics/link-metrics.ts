@@ -17,8 +17,9 @@ export function defineLinks(gauge: StatusGauge, own: StatusGauge<OwnStatus>, clo
     inSeconds(link.watermarkMs),
   );
   each('lag_seconds', 'The age of the watermark.', (link) => inSeconds(lagMsOf(link, clock.wallMs())));
-  each('pending_bytes', 'The size of the versions that the replica lacks.', ({ pendingBytes }) => pendingBytes);
-  each('pending_changes', 'Writes and deletes that the replica lacks.', ({ pendingChanges }) => pendingChanges);
+  const ifKnown = (link: BucketLink) => (link.isPendingUnknown === true ? undefined : link);
+  each('pending_bytes', 'The size of the versions that the replica lacks.', (link) => ifKnown(link)?.pendingBytes);
+  each('pending_changes', 'Writes and deletes that the replica lacks.', (link) => ifKnown(link)?.pendingChanges);
   each('saved_bytes', 'Bytes that differences have kept off the link.', ({ savedBytes = 0 }) => savedBytes);
   gauge('copyset_link_state', 'Always 1; the state is in the label.', ({ replication = [] }) =>
     linksOf(replication).map((link) => ({ value: 1, labels: { ...labelsOf(link), state: link.state } })),

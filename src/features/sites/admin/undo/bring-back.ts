@@ -59,5 +59,5 @@ export function isReturnOf(bucket: BucketRecord, deleted: { readonly name: strin
 }
 
 export function nameInUse(name: string): CopysetError {
-  return new CopysetError('already_exists', `Another bucket is named ${name}. Choose a free name with --into`);
+  return new CopysetError('already_exists', `Another bucket is named ${name}. Choose a free name`);
 }

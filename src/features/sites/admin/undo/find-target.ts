@@ -2,9 +2,11 @@
  * Decides which bucket an undo means. A name can stand for a bucket that exists and for several deleted ones. The
  * objects of a deleted bucket return only into that bucket, because a later one of its name may have other readers.
  */
+
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import { cmd } from '../../../../base/shell.ts';
+import { orRun } from '../../../../contracts/admin/advice.ts';
 import { printSince, type UndoRequest } from '../../../../contracts/admin/undo-service.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
 import { type DeletedTally, findDeleted, readKeptBucket } from '../../../../store/catalog/kept.ts';
@@ -58,17 +60,17 @@ export function emptiedSinceMs({ losses, deleted }: DeletedTally): number {
 function describeOther(tally: DeletedTally): string {
   const { name, atMs } = tally.deleted;
   const command = cmd`copyset undo s3://${name} --since ${printSince(emptiedSinceMs(tally))} --into NEW-NAME`;
-  return `Another bucket named ${name} was deleted at ${printSince(atMs)}, and ${command} brings that one back`;
+  return `Another bucket named ${name} was deleted at ${printSince(atMs)}, and it can be brought back ${orRun(command)}`;
 }
 
 function notDeletedSince(bucket: string, last: DeletedTally | undefined, isRenamed: boolean): CopysetError {
   const details = { what: 'bucket', bucket } as const;
   if (last !== undefined) {
-    const advice = `Use --since ${printSince(emptiedSinceMs(last))}`;
+    const advice = `Undo the deletes since ${printSince(emptiedSinceMs(last))}`;
     return new CopysetError('precondition_failed', `Bucket ${bucket} was deleted before that time. ${advice}`);
   }
   const problem = isRenamed
-    ? `--into is only for a deleted bucket, and this site keeps none named ${bucket}`
+    ? `only a deleted bucket can get another name, and this site keeps none named ${bucket}`
     : `bucket ${bucket} does not exist, and this site keeps no deleted bucket of that name`;
   return new CopysetError('not_found', problem, { details });
 }

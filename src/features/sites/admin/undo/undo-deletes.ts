@@ -14,6 +14,7 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import { cmd } from '../../../../base/shell.ts';
 import { MiB } from '../../../../base/units.ts';
+import { orRun } from '../../../../contracts/admin/advice.ts';
 import type {
   ForgetRequest,
   UndoneVersion,
@@ -227,8 +228,8 @@ function catchUpWithHome(deps: UndoDependencies, name: string, options: CallOpti
     const { home } = bucket.sites;
     await catchUpWith({ deps, bucket, site: home }, options).catch((cause: unknown) => {
       if (!isSiteFailure(cause)) throw cause;
-      const advice = `If that site is lost, first run ${cmd`copyset failover ${name} --force`} here`;
-      const message = `This command needs site ${home}, the home of bucket ${name}. ${cause.message}. ${advice}`;
+      const advice = `If that site is lost, first force a failover here ${orRun(cmd`copyset failover ${name} --force`)}`;
+      const message = `The undo needs site ${home}, the home of bucket ${name}. ${cause.message}. ${advice}`;
       throw new CopysetError(cause.code, message, { cause });
     });
   };
@@ -258,7 +259,7 @@ function whereElse(bucket: BucketRecord): string | undefined {
     return `Only a replica keeps deleted versions, and bucket ${name} is not replicated. A backup may have them`;
   if (isReplica(bucket) && !isWriter(bucket.sites)) return undefined;
   const others = sitesOf(bucket.sites).filter((site) => site !== bucket.sites.self);
-  const where = `Run the same command in site ${others.join(' or ')}`;
+  const where = `Undo the deletes in site ${others.join(' or ')}`;
   return `The versions that were deleted in site ${bucket.sites.self} are kept by the other sites. ${where}`;
 }
 

@@ -1,8 +1,10 @@
 /** What a forced failover means for the sets. The operator asserts that the other site is down. */
+
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
 import { CopysetError, throwIfBug } from '../../../../base/errors.ts';
 import { cmd } from '../../../../base/shell.ts';
+import { orRun } from '../../../../contracts/admin/advice.ts';
 import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import type { SetsRecord } from '../../group/failover-sets.ts';
 import { releasesLostStandby } from '../../protocol/core/change-roles.ts';
@@ -53,7 +55,8 @@ export async function refusePartOfSet(deps: SiteDependencies, { name, sites }: R
   const own = (await readSets(deps.context.kv, set.home, options)).record;
   if (mayClaim(entry?.record, own) || !(await isSilent(sides, options))) return;
   const problem = `Bucket ${name} fails over only together with the other buckets of site ${set.home}`;
-  throw new CopysetError('precondition_failed', `${problem}. Run ${cmd`copyset failover --from ${set.home}`} instead`);
+  const advice = `Take over from that site instead ${orRun(cmd`copyset failover --from ${set.home}`)}`;
+  throw new CopysetError('precondition_failed', `${problem}. ${advice}`);
 }
 
 /**
