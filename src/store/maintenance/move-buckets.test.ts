@@ -55,7 +55,7 @@ async function start(sizes: Record<string, number>, options: Partial<MemoryStora
     const versions = await collectRecords(kv, versionCodec, allVersions);
     return versions.flatMap((version) => (version.classId === classId ? [] : version.key)).sort();
   };
-  return { hooks, runner, leftAfter, context };
+  return { hooks, runner, leftAfter, context, store };
 }
 
 test('a block that is larger than the largest reservation of memory is converted', async () => {
@@ -95,6 +95,21 @@ test('the moves of many buckets share one limit', async () => {
     writing -= 1;
   };
   expect([await leftAfter(1), most]).toEqual([[], 32 * 4]);
+});
+
+test('a slow destination holds up no move to another', async () => {
+  const slow = Array.from({ length: 50 }, (_, at) => [`slow/${at}`, 1_000 + at]);
+  const { hooks, leftAfter, context, store } = await start(Object.fromEntries(slow));
+  hooks.onPut = (bytes) => (bytes < 10_000 ? context.clock.sleep(20_000) : Promise.resolve());
+  await leftAfter(0.1);
+  await store.createBucket('unrelated');
+  await store.put('unrelated', 'key', { body: bodyOf(seededRandom(1).bytes(100_000)), headers: noHeaders });
+  const placement = { classId: 4, copies: 4, writeQuorum: 3 };
+  await placeBucket(context.kv, 'unrelated', { placement, stamp: context.stamps.next().stamp });
+  await leftAfter(0.1);
+  expect(
+    (await collectRecords(context.kv, versionCodec, allVersions)).filter(({ classId }) => classId === 4),
+  ).toHaveLength(1);
 });
 
 test('a move rests after each block only while a client holds memory', async () => {

@@ -129,7 +129,7 @@ function progressOf(storage: Storage, job: JobControl): Required<MoveProgress> {
       leftBytes = bytes;
       job.expect(bytes);
     },
-    moveBlock: (bytes, work) => throttleOf(storage.context).run(bytes, work, job),
+    moveBlock: (block, work) => throttleOf(storage.context).run(block, work, job),
     onObject: async (bytes) => {
       leftBytes -= bytes;
       fullSinceMs = undefined;

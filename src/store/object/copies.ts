@@ -227,8 +227,11 @@ async function shareContent(
   return { classId, blocks, manifest, manifestDepth };
 }
 
-/** Runs the work for a block of so many bytes, and may pause after it. */
-export type MoveBlock = (bytes: number, work: () => Promise<void>) => Promise<void>;
+/** `classId` is the destination. */
+export type MovedBlock = { readonly classId: number; readonly bytes: number };
+
+/** Runs the work for a block, and may pause before and after it. */
+export type MoveBlock = (block: MovedBlock, work: () => Promise<void>) => Promise<void>;
 
 /**
  * Writes the source's blocks into the session's class. They keep their names, even those of an older hash, because
@@ -265,7 +268,7 @@ export async function moveContent(
   for await (const { ref } of walkContent(context, source, { ...options, readNode, skipsRepeats: true })) {
     if (moved.get(ref.name)) continue;
     await context.pace?.pay(ref.bytes, options);
-    await moveBlock(ref.bytes, () => move(ref));
+    await moveBlock({ classId, bytes: ref.bytes }, () => move(ref));
     moved.set(ref.name, true);
   }
   const { blocks, manifest, manifestDepth } = source;

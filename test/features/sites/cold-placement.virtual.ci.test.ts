@@ -33,8 +33,11 @@ async function fill(site: TestSite): Promise<void> {
 /** The ordinary placement keeps to the site's first volume, and the cold one gets a disk of its own. */
 async function addColdDisk(site: TestSite): Promise<void> {
   const [first] = (await site.admin.status()).volumes;
-  await site.admin.addVolume({ path: coldDisk(site), kind: 'hdd', force: true });
   await place(site, { placement: `${first?.kind}=1` });
+  // With only two disks, the catalog would need the journal on the cold one.
+  await site.admin.addVolume({ path: `${coldDisk(site)}-spare`, kind: 'spare', force: true });
+  await site.admin.addVolume({ path: coldDisk(site), kind: 'hdd', force: true });
+  await expect.poll(async () => (await site.admin.status()).catalog.journals, patiently).toHaveLength(3);
   await place(site, { placement: 'hdd=1', copies: 1, cold: true });
 }
 

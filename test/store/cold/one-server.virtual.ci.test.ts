@@ -121,7 +121,7 @@ test('status and the commands that remove volumes count the cold placement', asy
     err: expect.stringMatching(/cold data of bucket runs.*--force/s),
   });
   await store.run('bucket create single --copies 1');
-  expect((await store.command('bucket placement single hdd --cold')).err).toContain('Say how many copies');
+  expect((await store.command('bucket placement single hdd=2 --cold')).err).toMatch(/Say how many.*--copies 2/);
   await store.run('bucket rm single --yes');
   await store.run('bucket placement runs hdd --erasure 4+2 --cold');
   await store.write(8, MiB);

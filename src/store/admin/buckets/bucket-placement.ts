@@ -182,14 +182,14 @@ async function prepareClass(
     return { ...codedPlacement(classId), usableBytes };
   }
   const { copies = before.copies } = request;
+  const isOneKind = placement !== 'any' && storageKind.read(placement) !== undefined;
+  const rule = isOneKind ? [{ kind: placement, copies }] : parseRule(placement);
   // The ordinary placement may get more copies when the store grows, and the cold one would then silently have fewer.
   if (changed.isCold && (changed.bucket.cold ?? request.copies) === undefined && copies < usualCopies)
     throw new CopysetError(
       'request.invalid',
-      `Say how many copies cold objects get, as in --copies ${copies}. That number stays when the store grows`,
+      `Say how many copies cold objects get, as in --copies ${Math.max(copies, copiesIn(rule))}. That number stays when the store grows`,
     );
-  const isOneKind = placement !== 'any' && storageKind.read(placement) !== undefined;
-  const rule = isOneKind ? [{ kind: placement, copies }] : parseRule(placement);
   checkPlacement(storage, { copies, rule });
   const wanted = { classId: copies, copies, ...(rule.length > 0 && { rule }) };
   if (request.force !== true) await refuseRisks(storage, changed, wanted, options);
@@ -246,12 +246,16 @@ async function refuseRisks(
   if (risks.length > 0) throw needsForce(risks);
 }
 
+function copiesIn(rule: PlacementRule): number {
+  return rule.reduce((sum, term) => sum + term.copies, 0);
+}
+
 type PlacementRequest = { readonly copies: number; readonly rule: PlacementRule };
 
 /** Rejects a placement that needs more failure domains than are available, because the bucket would not be writable. */
 function checkPlacement({ registry }: Storage, { copies, rule }: PlacementRequest): void {
   const active = registry.all().flatMap(({ entry }) => (entry.state === 'active' ? entry : []));
-  const inRule = rule.reduce((sum, term) => sum + term.copies, 0);
+  const inRule = copiesIn(rule);
   if (inRule > copies)
     throw new CopysetError(
       'request.invalid',
