@@ -385,3 +385,11 @@ test.each(['--every 10', '--sites 3', '--grace 2h'])('a rule loses its %s only w
   await run(`${ruleLine} --yes --force`);
   expect(await rules()).not.toBe(before);
 });
+
+test('ls shows a mark in a run without a rule', async () => {
+  await save(1, 2);
+  await run('checkpoint keep s3://bucket/a/step-1');
+  const { out } = await runWithText(['checkpoint', 'ls', 's3://bucket/a/'], environment());
+  expect(out).toMatch(/step-1\/ .*keep: marked to be kept/);
+  expect(out).toMatch(/step-2\/ .*keep: no rule/);
+});

@@ -78,8 +78,9 @@ const columns: readonly Column<ListedCheckpoint>[] = [
   { head: 'DURABLE IN', cell: ({ durableIn }) => durableIn.join(', ') || 'this site' },
   {
     head: 'RULE',
-    cell: ({ keptBecause, isCold }) =>
-      keptBecause ? `keep${isCold ? ' cold' : ''}: ${keepReasons[keptBecause]}` : 'delete',
+    // A mark comes before any other reason, because it still holds when the rules change.
+    cell: ({ keptBecause, isTagged, isCold }) =>
+      keptBecause ? `keep${isCold ? ' cold' : ''}: ${keepReasons[isTagged ? 'tag' : keptBecause]}` : 'delete',
   },
 ];
 
