@@ -54,11 +54,14 @@ export function createConsole(deps: ConsoleDependencies): BrowserServer {
     const isSignOn = url.pathname === consolePaths.singleSignOn || url.pathname === consolePaths.signOnCallback;
     if (isSignOn && singleSignOn !== undefined && request.method === 'GET')
       return (await singleSignOn).serve(visit, response, options);
-    if (url.pathname === consolePaths.s3) {
+    const isArchive = url.pathname === consolePaths.archive && request.method === 'GET';
+    if (url.pathname === consolePaths.s3 || isArchive) {
       requireOwnOrigin(visit);
       const user = await sessions.require(visit, options);
       using _ = deps.running.take(currentTeam());
-      return await transfers.serve(user, response);
+      return await (isArchive
+        ? transfers.serveArchive(user, response, hungUp.signal)
+        : transfers.serve(user, response));
     }
     if (request.method === 'GET' || request.method === 'HEAD') return pages.serve(visit, response);
     return adminApi(request, response);

@@ -4,6 +4,7 @@
  * pass in either direction, and no response can become a page or a script.
  */
 import type { ServerResponse } from 'node:http';
+import { throwIfAborted } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { allowSlowBody } from '../../base/net/http-listener.ts';
@@ -16,11 +17,14 @@ import { newQueues } from '../s3/http/admission.ts';
 import { Exchange } from '../s3/http/exchange.ts';
 import { HttpDate } from '../s3/http/http-date.ts';
 import type { ExchangeContext } from '../s3/http/running-request.ts';
+import type { Transport } from '../s3/http/transport.ts';
 import { defaultS3Limits, minHeldBytes } from '../s3/limits.ts';
 import { parseQuery } from '../s3/request.ts';
 import { S3Api } from '../s3/s3-api.ts';
+import { sendArchive } from './archive.ts';
 import { BrowserTransport } from './browser-transport.ts';
 import type { ConsoleDependencies } from './dependencies.ts';
+import { InnerTransport, type Receiver } from './inner-transport.ts';
 import type { Sessions, User } from './sessions.ts';
 
 /** Half of the listener's connections, so that transfers leave room for the admin API. */
@@ -74,6 +78,27 @@ export class Transfers {
       if (transport.clientWait.isLongerThan(limits.idleTimeoutMs / 2)) transport.cut();
       else response.setTimeout(limits.idleTimeoutMs);
     });
+    await this.#run(transport);
+  }
+
+  /** `signal` aborts when the browser leaves. */
+  async serveArchive(user: User, response: ServerResponse, signal: AbortSignal): Promise<void> {
+    using _ = this.#places.take(currentTeam());
+    const { clock } = this.#context;
+    const get = async (target: string, receiver?: Receiver) => {
+      throwIfAborted(signal);
+      const head = this.#sessions.sign(user, { method: 'GET', target, headers: [] });
+      const transport = new InnerTransport({ clock, limits, head, client: user.client, signal, receiver });
+      await this.#run(transport);
+      return transport.reply();
+    };
+    // Each write of the archive has a deadline of its own.
+    allowSlowBody(user.request);
+    response.setTimeout(0);
+    await sendArchive({ clock, limits, signal, get }, user.url, response);
+  }
+
+  async #run(transport: Transport): Promise<void> {
     const running = new Exchange(this.#context, transport).run();
     this.#running.add(running);
     await running;

@@ -24,6 +24,8 @@ export const consolePaths = {
    * Content-Encoding, Cache-Control and so on are in headers such as `x-copyset-stored-content-type`.
    */
   s3: '/s3',
+  /** GET answers with a tar archive of the folder that the parameters `bucket` and `prefix` name. */
+  archive: '/s3/archive',
 } as const;
 
 export type Session = {

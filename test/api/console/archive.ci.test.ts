@@ -1,0 +1,63 @@
+/** The archive of a folder, which the console's server makes with the permissions of its user. */
+import { randomBytes } from 'node:crypto';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { packTar, readTar } from '../../../src/base/streams/tar.ts';
+import { MiB } from '../../../src/base/units.ts';
+import { type Server, startServer } from '../../../src/server/library/index.ts';
+import '../../../src/server/start.ts';
+import { policy } from '../admin/remote-store.ts';
+import { HttpBrowser } from './http-browser.ts';
+
+let server: Server;
+let root: HttpBrowser;
+const large = randomBytes(20 * MiB + 1);
+
+beforeAll(async () => {
+  server = await startServer({});
+  root = await HttpBrowser.signedIn((await server.admin.status()).admin as string, server.credentials);
+  await root.s3('PUT', '/data');
+  const objects = { 'a/large': large, 'a/b/%C3%A4%20%2B%25': 'odd', 'a/empty': '', 'a/marker/': '', ab: 'outside' };
+  for (const [key, body] of Object.entries({ ...objects, 'a/secret': 'secret', 'a/../up': 'up' }))
+    expect((await root.s3('PUT', `/data/${key}`, { body })).status).toBe(200);
+});
+afterAll(() => server.stop());
+
+const pathOf = (prefix: string) => `/s3/archive?bucket=data&prefix=${prefix}`;
+
+function request({ origin, cookie = '' }: HttpBrowser, prefix: string): Promise<Response> {
+  return fetch(origin + pathOf(prefix), { headers: { cookie } });
+}
+
+async function filesOf(response: Response): Promise<Map<string, Buffer>> {
+  return new Map(readTar(await response.bytes()).map(({ name, bytes }) => [name, Buffer.from(bytes)]));
+}
+
+test('has what the user may read, and names what it lacks', async () => {
+  const statements = [
+    { Action: 's3:GetObject', Resource: 'arn:aws:s3:::data/*' },
+    { Effect: 'Deny', Action: 's3:GetObject', Resource: 'arn:aws:s3:::data/a/secret' },
+    { Action: 's3:ListBucket', Resource: 'arn:aws:s3:::data', Condition: { StringLike: { 's3:prefix': 'a/*' } } },
+  ];
+  const key = await server.admin.createKey({ name: 'ann', policy: policy(...statements) });
+  const ann = await HttpBrowser.signedIn(root.origin, key);
+  const response = await request(ann, 'a/');
+  expect(response.headers.get('content-disposition')).toContain('a.tar');
+  const files = await filesOf(response);
+  expect([...files.keys()]).toEqual(['a/b/ä +%', 'a/empty', 'a/large', 'MISSING-FILES.txt']);
+  expect(files.get('a/large')?.equals(large)).toBe(true);
+  expect(String(files.get('MISSING-FILES.txt'))).toMatch(/lacks: 2\n"a\/..\/up": .*\n"a\/secret": Access/);
+
+  expect((await ann.send(pathOf('other/'))).status).toBe(403);
+  expect((await ann.send(pathOf('a'))).status).toBe(400);
+  expect((await ann.send(pathOf('a/'), { headers: { 'sec-fetch-site': 'same-site' } })).status).toBe(403);
+  expect((await new HttpBrowser(root.origin).send(pathOf('a/'))).status).toBe(401);
+});
+
+test('continues beyond one page of the listing, and after a download was cancelled', async () => {
+  await (await request(root, 'a/')).body?.cancel();
+  const members = Array.from({ length: 1000 }, (_, at) => ({ name: `many/${at}`, bytes: Buffer.from(String(at)) }));
+  await root.s3('POST', '/data?copyset-put', { body: Buffer.concat(packTar(members)) });
+  await root.s3('PUT', '/data/many/last');
+  const files = await filesOf(await request(root, 'many/'));
+  expect([files.size, String(files.get('many/999'))]).toEqual([1001, '999']);
+});
