@@ -12,6 +12,7 @@ import {
 } from 'hyparquet';
 import { deserializeTCompactProtocol } from 'hyparquet/src/thrift.js';
 import { KiB, MiB } from '../../../../src/base/units.ts';
+import { printTimestamp, printValues, withoutAnnotation } from './parquet-values.ts';
 import { cellText, type Source, unreadable } from './source.ts';
 
 export type ParquetColumn = {
@@ -44,7 +45,7 @@ export async function readParquet(source: Source): Promise<ParquetPreview> {
   for (const tree of parquetSchema(metadata).children) {
     const { name } = tree.element;
     const cells =
-      columns.length < maxColumnsRead ? await firstCells(file, metadata, name).catch(() => undefined) : undefined;
+      columns.length < maxColumnsRead ? await firstCells(file, metadata, tree).catch(() => undefined) : undefined;
     columns.push({ name, type: typeOf(tree), cells });
   }
   return { rowCount: Number(metadata.num_rows), columns };
@@ -52,24 +53,27 @@ export async function readParquet(source: Source): Promise<ParquetPreview> {
 
 type ParquetFile = { readonly byteLength: number; readonly slice: (from: number, to?: number) => Promise<ArrayBuffer> };
 
-async function firstCells(file: ParquetFile, whole: FileMetaData, name: string): Promise<string[]> {
+async function firstCells(file: ParquetFile, whole: FileMetaData, tree: SchemaTree): Promise<string[]> {
+  const { name } = tree.element;
   const group = whole.row_groups.find(({ num_rows }) => num_rows > 0);
   if (group === undefined) return [];
   const columns: ColumnChunk[] = [];
   for (const chunk of group.columns)
     if (chunk.meta_data?.path_in_schema[0] === name) columns.push(await shorten(file, chunk));
-  const metadata = { ...whole, row_groups: [{ ...group, columns }] };
+  const metadata = { ...whole, schema: whole.schema.map(withoutAnnotation), row_groups: [{ ...group, columns }] };
   const rowEnd = Math.min(maxRows, Number(group.num_rows));
-  const cells: string[] = [];
+  const values: unknown[] = [];
   await parquetRead({
     file,
     metadata,
     rowEnd,
     columns: [name],
     utf8: false,
-    onChunk: ({ columnData }) => cells.push(...Array.from(columnData.slice(0, rowEnd - cells.length), cellText)),
+    // Only the old type INT96 still arrives here. It does not say in which time zone it is.
+    parsers: { timestampFromNanoseconds: (nanoseconds) => printTimestamp(nanoseconds, 9) },
+    onChunk: ({ columnData }) => values.push(...columnData.slice(0, rowEnd - values.length)),
   });
-  return cells;
+  return values.map((value) => cellText(printValues(value, tree)));
 }
 
 /** The numbers of the fields are those of `PageHeader` in parquet.thrift. */

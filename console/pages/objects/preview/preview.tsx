@@ -23,7 +23,7 @@ const maxColumns = 200;
 export function Preview({ object, head }: { readonly object: ObjectRef; readonly head: ObjectHead }) {
   const { bytes, etag, headers } = head;
   const query = useQuery({
-    queryKey: ['preview', object, etag],
+    queryKey: ['preview', object, etag, headers['content-type']],
     queryFn: ({ signal }) => {
       const read = (from: number, to: number) => readRange(object, { from, to, etag }, signal);
       return readContent({ bytes, read }, object.key, headers['content-type']);

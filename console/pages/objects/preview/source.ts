@@ -13,7 +13,6 @@ const maxCellLength = 200;
 /** Shortens a value to one cell of a table. */
 export function cellText(value: unknown): string {
   if (value instanceof Uint8Array) return `${value.length} bytes`;
-  if (value instanceof Date) return value.toJSON() ?? 'invalid date';
   const simplify = (_: string, each: unknown) => {
     if (each instanceof Uint8Array) return cellText(each);
     if (typeof each === 'bigint') return Number.isSafeInteger(Number(each)) ? Number(each) : String(each);
