@@ -43,7 +43,8 @@ async function parse(files: CardFiles): Promise<ParsedCard | undefined> {
   return await promise.finally(() => worker.terminate());
 }
 
-export function Card(revision: Revision) {
+/** `details` is undefined while the files that have them are read. */
+export function useCard(revision: Revision) {
   const { bucket, repository, commit } = revision;
   const prefix = revisionPrefix(repository, commit.id);
   const query = useQuery({
@@ -53,9 +54,16 @@ export function Card(revision: Revision) {
     staleTime: ({ state }) => (state.data?.isRead ? Number.POSITIVE_INFINITY : 0),
     structuralSharing: false,
   });
+  const own = query.isPending ? undefined : (query.data?.card?.details ?? {});
+  return { query, details: commit.details === undefined ? own : parseDetails(commit.details) };
+}
+
+export function Card(revision: Revision) {
+  const { repository, commit } = revision;
+  const { query, details = {} } = useCard(revision);
   const readme = commit.files.find(({ path }) => path === 'README.md');
   const card = query.data?.card;
-  const facts = factsOf(commit.details === undefined ? (card?.details ?? {}) : parseDetails(commit.details));
+  const facts = factsOf(details);
   const hasFacts = Object.values(facts).some((value) => value !== undefined);
   if (readme === undefined && !hasFacts) return null;
   const note = (text: string) => <Text c="dimmed">{text} Look for README.md among the files.</Text>;

@@ -25,7 +25,7 @@ async function ifReadable<Data>(bucket: string, key: string, read: () => Promise
   return read().catch((error: unknown) => (isMissing(error) || isDenied(error) ? undefined : Promise.reject(error)));
 }
 
-function readerOf(bucket: string, signal: AbortSignal): BucketReader {
+export function readerOf(bucket: string, signal: AbortSignal): BucketReader {
   return {
     async *list(prefix, isDeep) {
       if (!(await can({ action: 's3:ListBucket', bucket, prefix }))) return;

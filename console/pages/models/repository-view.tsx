@@ -27,10 +27,11 @@ import { Notice } from '../../ui/notice.tsx';
 import { Page, Section } from '../../ui/page.tsx';
 import { Snippets } from '../../ui/snippets.tsx';
 import { exportLines, hrefOf } from './address.ts';
-import { Card } from './card.tsx';
+import { Card, useCard } from './card.tsx';
 import { type Revision, useHub, usePresence } from './data.ts';
 import { Files } from './files.tsx';
 import { History } from './history.tsx';
+import { pythonLines } from './python.ts';
 import { Saving } from './saving.tsx';
 import { Traits } from './traits.tsx';
 
@@ -149,16 +150,13 @@ function Summary(revision: Revision) {
   );
 }
 
-function Usage({ bucket, repository, commit }: Revision) {
+function Usage(revision: Revision) {
+  const { bucket, repository, commit } = revision;
+  const { details } = useCard(revision);
   const { s3Url } = useSession();
   const { id, type } = repository;
-  const names = `"${id}", revision="${commit.id}"`;
   const snippets = {
-    Python: {
-      models: `from transformers import AutoModel\nmodel = AutoModel.from_pretrained(${names})`,
-      datasets: `from datasets import load_dataset\nrows = load_dataset(${names}, streaming=True)`,
-      kernels: `from kernels import get_kernel\nkernel = get_kernel(${names})`,
-    }[type],
+    Python: details === undefined ? '…' : pythonLines(revision, details),
     ...(type !== 'kernels' && {
       'Command line': sh`hf download ${id} --revision ${commit.id}` + (type === 'models' ? '' : ' --repo-type dataset'),
     }),
