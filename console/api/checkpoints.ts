@@ -46,34 +46,36 @@ export function useCheckpoints(
   prefix: string,
   { enabled, hasCommits }: { readonly enabled: boolean; readonly hasCommits: boolean },
 ): UseQueryResult<CheckpointListing> {
-  const list = async (headers: Record<string, string>, signal: AbortSignal): Promise<CheckpointListing> => {
+  const load = (signal: AbortSignal) => loadCheckpoints(bucket, prefix, signal);
+  return useS3({ action: 's3:ListBucket', bucket, prefix }, ['checkpoints', hasCommits], load, {
+    enabled,
+    everyMs,
+    repeatsIf: ({ runs }) => runs.length > 0,
+  });
+}
+
+export async function loadCheckpoints(bucket: string, prefix: string, signal: AbortSignal): Promise<CheckpointListing> {
+  const list = async (headers: Record<string, string>, until: AbortSignal): Promise<CheckpointListing> => {
     const pages: CheckpointPage[] = [];
     let next: string | undefined;
     do {
       const query = { 'copyset-checkpoints': '', prefix, after: next };
-      const page = (await (await s3('GET', { bucket, query, headers, signal })).json()) as CheckpointPage;
+      const page = (await (await s3('GET', { bucket, query, headers, signal: until })).json()) as CheckpointPage;
       pages.push(page);
       next = page.next;
     } while (next !== undefined && pages.length < maxPages && pages.some(({ runs }) => runs.length > 0));
     const [runs, checkpoints] = [pages.flatMap((page) => page.runs), pages.flatMap((page) => page.checkpoints)];
     return { runs, checkpoints, next, isHomeSilent: false };
   };
-  const load = async (signal: AbortSignal): Promise<CheckpointListing> => {
-    const own = await list({}, signal);
-    const isReplicated =
-      own.checkpoints.some(({ durableIn }) => durableIn.length > 0) ||
-      own.runs.some(({ latest }) => latest.outcome === 'ask-home');
-    if (!isReplicated) return own;
-    return await list(atHome, AbortSignal.any([signal, AbortSignal.timeout(homeTimeoutMs)])).catch(() => ({
-      ...own,
-      isHomeSilent: true,
-    }));
-  };
-  return useS3({ action: 's3:ListBucket', bucket, prefix }, ['checkpoints', hasCommits], load, {
-    enabled,
-    everyMs,
-    repeatsIf: ({ runs }) => runs.length > 0,
-  });
+  const own = await list({}, signal);
+  const isReplicated =
+    own.checkpoints.some(({ durableIn }) => durableIn.length > 0) ||
+    own.runs.some(({ latest }) => latest.outcome === 'ask-home');
+  if (!isReplicated) return own;
+  return await list(atHome, AbortSignal.any([signal, AbortSignal.timeout(homeTimeoutMs)])).catch(() => ({
+    ...own,
+    isHomeSilent: true,
+  }));
 }
 
 /** Does what `copyset checkpoint keep` does. `key` is that of the checkpoint's object, or its folder. */

@@ -35,6 +35,11 @@ export function urlOf(target: Target): string {
   return `${consolePaths.s3}?target=${encodeURIComponent(pathOf(target))}`;
 }
 
+/** The address of a tar archive with everything in the folder. */
+export function archiveUrl(bucket: string, prefix: string): string {
+  return `${consolePaths.archive}?${new URLSearchParams({ bucket, prefix }).toString()}`;
+}
+
 export async function s3(method: string, { headers = {}, body, signal, ...target }: S3Request): Promise<Response> {
   const init = { method, headers, body: body ?? null, signal: signal ?? null, cache: 'no-store' } as const;
   const response = await send(urlOf(target), init);

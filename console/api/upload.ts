@@ -8,7 +8,7 @@
  */
 import { MiB } from '../../src/base/units.ts';
 import { ApiError, isDenied, sessionEnded } from './request.ts';
-import { isMissing, s3ErrorOf, s3Xml, type Target, urlOf } from './s3.ts';
+import { isMissing, s3, s3ErrorOf, s3Xml, type Target, urlOf } from './s3.ts';
 import { childrenOf, textOf, toXml } from './xml.ts';
 
 export type FileUpload = {
@@ -52,6 +52,27 @@ export async function uploadFile(upload: FileUpload): Promise<void> {
   await withRetries(signal, () => s3Xml('POST', { bucket, key, query: { uploadId }, body, signal }));
 }
 
+function partBytesOf(file: File): number {
+  return Math.max(minPartBytes, Math.ceil(file.size / maxParts / MiB) * MiB);
+}
+
+/** Whether the object has the checksum that `uploadFile` would give it. Other clients may use other checksums. */
+export async function isStored({
+  file,
+  ...target
+}: Pick<FileUpload, 'bucket' | 'key' | 'file' | 'signal'>): Promise<boolean> {
+  const { headers } = await s3('HEAD', { ...target, headers: { 'x-amz-checksum-mode': 'ENABLED' } });
+  const stored = headers.get('x-amz-checksum-sha256');
+  if (stored === null || Number(headers.get('content-length')) !== file.size) return false;
+  if (file.size <= minPartBytes) return stored === (await sha256(file));
+  const digests: ArrayBuffer[] = [];
+  for (let at = 0; at < file.size; at += partBytesOf(file)) {
+    target.signal.throwIfAborted();
+    digests.push(await digestOf(file.slice(at, at + partBytesOf(file))));
+  }
+  return stored === `${await sha256(new Blob(digests))}-${digests.length}`;
+}
+
 async function createUpload({ bucket, key, signal, onCreated }: FileUpload, type: Record<string, string>) {
   const headers = { ...type, 'x-amz-checksum-algorithm': 'SHA256' };
   const root = await withRetries(signal, () => s3Xml('POST', { bucket, key, query: { uploads: '' }, headers, signal }));
@@ -86,7 +107,7 @@ async function storedParts({ bucket, key, uploadId, signal }: FileUpload): Promi
 
 async function sendParts(upload: FileUpload, uploadId: string, stored: ReadonlyMap<number, Part>): Promise<Part[]> {
   const { file, onProgress } = upload;
-  const partBytes = Math.max(minPartBytes, Math.ceil(file.size / maxParts / MiB) * MiB);
+  const partBytes = partBytesOf(file);
   const failed = new AbortController();
   const signal = AbortSignal.any([upload.signal, failed.signal]);
   const sendPart = async (PartNumber: number): Promise<Part> => {
@@ -135,11 +156,15 @@ function createSlots(count: number) {
 /** All uploads of the page share these slots. */
 const inSlot = createSlots(maxParallel);
 
-async function sha256(blob: Blob): Promise<string> {
+async function digestOf(blob: Blob): Promise<ArrayBuffer> {
   const bytes = await blob.arrayBuffer().catch(() => {
     throw new ApiError(400, 'unreadable', 'The file cannot be read', 'it may have changed; select it again');
   });
-  return btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest('SHA-256', bytes))));
+  return await crypto.subtle.digest('SHA-256', bytes);
+}
+
+async function sha256(blob: Blob): Promise<string> {
+  return btoa(String.fromCharCode(...new Uint8Array(await digestOf(blob))));
 }
 
 async function withRetries<Result>(signal: AbortSignal, attempt: () => Promise<Result>): Promise<Result> {

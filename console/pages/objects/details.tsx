@@ -73,7 +73,9 @@ export function Tags({ object }: { readonly object: ObjectRef }) {
   const { bucket, key, versionId } = object;
   const [isEditing, setEditing] = useState(false);
   const action = versionId === undefined ? 'ObjectTagging' : 'ObjectVersionTagging';
-  const query = useS3({ action: `s3:Get${action}`, bucket, key }, versionId, (signal) => getTags(object, signal));
+  const query = useS3({ action: `s3:Get${action}`, bucket, key }, versionId, (signal) => getTags(object, signal), {
+    everyMs: 5000,
+  });
   const mayEdit = useCan(`s3:Put${action}`, { bucket, key });
   if (query.isPending || isDenied(query.error)) return null;
   const edit = (

@@ -1,31 +1,32 @@
 /** The content of a bucket or of one of its folders, with the actions on it. */
 
-import { Button, FileButton, Group, Switch, Text, TextInput } from '@mantine/core';
+import { Button, Group, Switch, TextInput } from '@mantine/core';
 import { useDebouncedValue } from '@mantine/hooks';
-import { FolderOpen, FolderPlus, SearchX, Settings, Trash2, Upload } from 'lucide-react';
-import { useRef, useState } from 'react';
+import { Download, FolderOpen, FolderPlus, FolderUp, SearchX, Settings, Trash2, Upload } from 'lucide-react';
+import { useState } from 'react';
 import { Link, useLocation } from 'wouter';
-import { CopysetError } from '../../../src/base/errors.ts';
 import { sh } from '../../../src/base/shell.ts';
 import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes, printLine } from '../../../src/clients/terminal/print.ts';
 import type { BucketStatus } from '../../../src/contracts/admin/contract.ts';
 import { useBucket, useDocument } from '../../api/buckets.ts';
-import { deletePrefix, readServerTime } from '../../api/objects.ts';
+import { archiveUrl } from '../../api/s3.ts';
 import { useCan, useSession } from '../../api/session.ts';
-import { useNewSignal } from '../../api/signal.ts';
-import { ActionDialog, Dialog } from '../../ui/action-dialog.tsx';
+import { Dialog } from '../../ui/action-dialog.tsx';
+import { ActionButton } from '../../ui/actions.tsx';
 import { Empty } from '../../ui/empty.tsx';
 import { Page } from '../../ui/page.tsx';
 import { describeRedundancy } from '../../ui/redundancy.tsx';
 import { SearchInput } from '../../ui/search-input.tsx';
-import { folderOf, hrefOf, nameOf, nameToConfirm, s3Url } from './address.ts';
+import { folderOf, hrefOf, nameOf, s3Url } from './address.ts';
 import { Breadcrumbs } from './breadcrumbs.tsx';
 import { approximate } from './bucket-size.ts';
 import { Checkpoints, useFolderRuns } from './checkpoints/section.tsx';
-import { DeleteEffect } from './object-actions.tsx';
-import { ObjectList } from './object-list.tsx';
+import { DeleteFolder, RestoreFolder } from './deletion/folder-dialogs.tsx';
+import { JustDeleted } from './deletion/just-deleted.tsx';
+import { ObjectList, useListing } from './object-list.tsx';
 import { useSaving } from './saving.ts';
+import { Chooser } from './upload/chooser.tsx';
 import { DropZone } from './upload/drop-zone.tsx';
 import { addUploads, type ChosenFile } from './upload/queue.ts';
 import { Uploads } from './upload/uploads.tsx';
@@ -36,7 +37,6 @@ type Props = Folder & { readonly search: string; readonly withDeleted: boolean }
 export function FolderView({ bucket, folder, search, withDeleted }: Props) {
   const [dialog, setDialog] = useState<'new' | 'delete'>();
   const [searched] = useDebouncedValue(search, 200);
-  const resetChooser = useRef<() => void>(null);
   const { name: user } = useSession();
   const status = useBucket(bucket);
   const versioning = useDocument(bucket, 'versioning');
@@ -46,11 +46,10 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
     useCan('s3:PutObject', { bucket, key: `${folder}${searched}*` }),
   ].includes(true);
   const mayDelete = useCan('s3:DeleteObject', { bucket, key: `${folder}*` });
+  const mayRead = useCan('s3:GetObject', { bucket, key: `${folder}*` });
+  const listed = useListing({ bucket, prefix: folder, withDeleted: false }).data?.pages[0];
+  const hasContent = listed !== undefined && listed.folders.length + listed.objects.length > 0;
   const upload = (files: readonly ChosenFile[]) => void addUploads({ user, bucket, key: folder }, files);
-  const uploadChosen = (files: readonly File[]) => {
-    upload(files.map((file) => ({ path: file.name, file })));
-    resetChooser.current?.();
-  };
   const about = folder === '' && status !== undefined && describeBucket(status, versioning.data?.Status !== undefined);
   const saving = useSaving(bucket, folder);
   const runs = useFolderRuns({ bucket, folder });
@@ -79,24 +78,35 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
               Delete folder
             </Button>
           )}
+          {folder !== '' && search === '' && mayRead && hasContent && (
+            <Button
+              component="a"
+              href={archiveUrl(bucket, folder)}
+              download
+              variant="default"
+              leftSection={<Download size={16} />}
+            >
+              Download folder
+            </Button>
+          )}
           {mayUpload && (
             <>
               <Button variant="default" leftSection={<FolderPlus size={16} />} onClick={() => setDialog('new')}>
                 New folder
               </Button>
-              <FileButton multiple resetRef={resetChooser} onChange={uploadChosen}>
-                {(props) => (
-                  <Button leftSection={<Upload size={16} />} {...props}>
-                    Upload
-                  </Button>
-                )}
-              </FileButton>
+              <Chooser isFolder variant="default" leftSection={<FolderUp size={16} />} onFiles={upload}>
+                Upload folder
+              </Chooser>
+              <Chooser leftSection={<Upload size={16} />} onFiles={upload}>
+                Upload
+              </Chooser>
             </>
           )}
         </>
       }
     >
       {mayUpload && <DropZone label={`Drop to upload to ${title}`} onFiles={upload} />}
+      <JustDeleted bucket={bucket} />
       <Uploads bucket={bucket} />
       <Checkpoints {...{ bucket, folder, ...runs }} />
       <Content {...{ bucket, folder, search, searched, withDeleted, mayUpload, except }} />
@@ -129,9 +139,18 @@ function Content({ bucket, folder, search, searched, withDeleted, mayUpload, exc
           aria-label="Search by prefix"
           placeholder="Search by the start of a name"
           w="22rem"
+          mr="auto"
           value={search}
           onChange={(text) => show({ search: text, withDeleted })}
         />
+        {withDeleted && hasVersions && search === '' && (
+          <ActionButton
+            id="restore"
+            label="Restore deleted objects"
+            needs={{ action: 's3:PutObject', bucket, key: `${folder}*` }}
+            dialog={(onClose) => <RestoreFolder {...{ bucket, folder, onClose }} />}
+          />
+        )}
         {(hasVersions || withDeleted) && (
           <Switch
             label="Show deleted objects"
@@ -197,39 +216,5 @@ function NewFolder({ bucket, folder, onClose }: Folder & { readonly onClose: () 
         </Group>
       </form>
     </Dialog>
-  );
-}
-
-/** Closing the dialog stops the deletion. */
-function DeleteFolder({ bucket, folder, onClose }: Folder & { readonly onClose: () => void }) {
-  const [, navigate] = useLocation();
-  const [deleted, setDeleted] = useState(0);
-  const newSignal = useNewSignal();
-  const [openedAt] = useState(() => readServerTime({ bucket, prefix: folder }).catch((error: Error) => error));
-  const run = async () => {
-    const beforeMs = await openedAt;
-    if (typeof beforeMs !== 'number') throw beforeMs;
-    const onDeleted = (count: number) => setDeleted((before) => before + count);
-    const kept = await deletePrefix({ bucket, prefix: folder, beforeMs }, { signal: newSignal(), onDeleted });
-    if (kept > 0)
-      throw new CopysetError(
-        'conflict',
-        `${counted(kept, 'object was', 'objects were')} written after this dialog opened, and not deleted.`,
-      );
-    navigate(hrefOf(bucket, { prefix: folderOf(folder.slice(0, -1)) }));
-  };
-  return (
-    <ActionDialog
-      title={`Delete the folder ${nameOf(folder)}`}
-      label="Delete"
-      confirmName={nameToConfirm(bucket, folder)}
-      command={sh`copyset rm -r --yes ${s3Url({ bucket, key: folder })}`}
-      {...{ run, onClose }}
-    >
-      <Text>
-        This deletes every object in the folder and in its subfolders. <DeleteEffect bucket={bucket} />
-      </Text>
-      {deleted > 0 && <Text role="status">{counted(deleted, 'object')} deleted so far.</Text>}
-    </ActionDialog>
   );
 }

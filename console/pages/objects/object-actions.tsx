@@ -4,7 +4,6 @@ import { useRef, useState } from 'react';
 import { useLocation } from 'wouter';
 import { sh } from '../../../src/base/shell.ts';
 import { consolePaths, type ShareLink, type ShareRequest } from '../../../src/contracts/admin/console-contract.ts';
-import { useDocument } from '../../api/buckets.ts';
 import type { ObjectRef } from '../../api/objects.ts';
 import { post } from '../../api/request.ts';
 import { s3 } from '../../api/s3.ts';
@@ -12,7 +11,9 @@ import { useSession } from '../../api/session.ts';
 import { ActionDialog, Dialog } from '../../ui/action-dialog.tsx';
 import { Command } from '../../ui/command.tsx';
 import { timeOf } from '../../ui/data.tsx';
-import { folderOf, hrefOf, nameOf, nameToConfirm, s3Url } from './address.ts';
+import { folderOf, hrefOf, nameOf, s3Url } from './address.ts';
+import { DeleteDialog } from './deletion/delete-dialog.tsx';
+import type { DeletedState } from './deletion/just-deleted.tsx';
 
 export type ObjectDialog = { readonly object: ObjectRef; readonly onClose: () => void };
 
@@ -62,43 +63,33 @@ export function ShareObject({ object, onClose }: ObjectDialog) {
   );
 }
 
-/** Deletes the current object, or one version for good. */
+/** Deletes the current object, or one version. */
 export function DeleteObject({ object, onClose }: ObjectDialog) {
   const [, navigate] = useLocation();
   const { bucket, key, versionId } = object;
+  const doomed = { bucket, key, isFolder: false };
   const run = async () => {
     await s3('DELETE', object);
-    navigate(hrefOf(bucket, versionId === undefined ? { prefix: folderOf(key) } : { key }), { replace: true });
+    const state: DeletedState = { deleted: doomed };
+    if (versionId === undefined) navigate(hrefOf(bucket, { prefix: folderOf(key) }), { replace: true, state });
+    else navigate(hrefOf(bucket, { key }), { replace: true });
   };
   return (
-    <ActionDialog
+    <DeleteDialog
       title={`Delete ${versionId === undefined ? '' : 'a version of '}${nameOf(key)}`}
-      label="Delete"
-      confirmName={nameToConfirm(bucket, key)}
+      doomed={doomed}
+      versionId={versionId}
       command={sh`copyset rm ${versionFlag(object)} ${s3Url(object)}`}
       {...{ run, onClose }}
     >
-      <Text>
-        {versionId === undefined ? (
-          <DeleteEffect bucket={bucket} />
-        ) : (
-          <>
-            This removes the version <code className="inline-code">{versionId}</code> for good. If it is the newest one,
-            the version before it becomes current.
-          </>
-        )}
-      </Text>
-    </ActionDialog>
+      {versionId !== undefined && (
+        <Text>
+          This removes the version <code className="inline-code">{versionId}</code> from the bucket. If it is the newest
+          one, the version before it becomes current.
+        </Text>
+      )}
+    </DeleteDialog>
   );
-}
-
-/** Says whether a delete can be undone. */
-export function DeleteEffect({ bucket }: { readonly bucket: string }) {
-  const { data } = useDocument(bucket, 'versioning');
-  if (data === undefined) return 'Unless the bucket has versioning, this cannot be undone.';
-  return data?.Status === 'Enabled'
-    ? 'The bucket has versioning, so you can restore what you delete.'
-    : 'Versioning is off in this bucket, so no version is kept that you could restore.';
 }
 
 /** The option that selects the version. It is empty for the current version. */

@@ -3,7 +3,7 @@ import { Anchor, Table, Text } from '@mantine/core';
 import { useInfiniteQuery } from '@tanstack/react-query';
 import { useVirtualizer } from '@tanstack/react-virtual';
 import { File, Folder } from 'lucide-react';
-import { type KeyboardEvent, type ReactNode, type Ref, useEffect, useMemo, useRef } from 'react';
+import { type KeyboardEvent, type ReactNode, type Ref, useCallback, useEffect, useMemo, useRef } from 'react';
 import { Link } from 'wouter';
 import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes, printLine } from '../../../src/clients/terminal/print.ts';
@@ -28,6 +28,9 @@ type Props = {
 
 type Entry = { readonly key: string; readonly object?: ListedObject };
 
+/**
+ * The height of a row with one line. A long name wraps, because any part of it may be what tells it from the others.
+ */
 const rowHeight = 42;
 /** The next page is loaded when this few rows are left below the visible ones. */
 const rowsAhead = 50;
@@ -66,6 +69,7 @@ export function ObjectList({ bucket, folder, prefix, withDeleted, except, childr
     count: entries.length,
     getScrollElement: () => scroller.current,
     estimateSize: () => rowHeight,
+    getItemKey: useCallback((index: number) => entries[index]?.key ?? index, [entries]),
     initialOffset: Math.max(0, (returnsTo.current ?? 0) - 5) * rowHeight,
     overscan: 10,
   });
@@ -94,9 +98,15 @@ export function ObjectList({ bucket, folder, prefix, withDeleted, except, childr
         >
           <Head />
           <Table.Tbody onKeyDown={moveFocus}>
-            <tr aria-hidden style={{ height: first * rowHeight }} />
+            <tr aria-hidden style={{ height: rows[0]?.start ?? 0 }} />
             {entries.slice(first, last + 1).map(({ key, object }, at) => (
-              <Table.Tr key={`${object === undefined}/${key}`} h={rowHeight} aria-rowindex={first + at + 2}>
+              <Table.Tr
+                key={`${object === undefined}/${key}`}
+                ref={virtualizer.measureElement}
+                data-index={first + at}
+                h={rowHeight}
+                aria-rowindex={first + at + 2}
+              >
                 <Cells
                   name={key.slice(folder.length)}
                   object={object}
@@ -106,7 +116,7 @@ export function ObjectList({ bucket, folder, prefix, withDeleted, except, childr
                 />
               </Table.Tr>
             ))}
-            <tr aria-hidden style={{ height: (entries.length - last - 1) * rowHeight }} />
+            <tr aria-hidden style={{ height: virtualizer.getTotalSize() - (rows.at(-1)?.end ?? 0) }} />
           </Table.Tbody>
         </Table>
       </div>
@@ -121,10 +131,10 @@ function Head() {
     <Table.Thead>
       <Table.Tr h={36} aria-rowindex={1}>
         <Table.Th>Name</Table.Th>
-        <Table.Th ta="right" w="8rem">
+        <Table.Th ta="right" className="size-column">
           Size
         </Table.Th>
-        <Table.Th ta="right" w="11rem">
+        <Table.Th ta="right" w="11rem" visibleFrom="sm">
           Modified
         </Table.Th>
       </Table.Tr>
@@ -165,7 +175,7 @@ function Cells({ name, object, href, linkRef, onOpen }: CellsProps) {
       <Table.Td ta="right">
         {object?.isDeleteMarker ? <Badge>Deleted</Badge> : object && printBytes(object.bytes)}
       </Table.Td>
-      <Table.Td ta="right" c="dimmed">
+      <Table.Td ta="right" c="dimmed" visibleFrom="sm">
         {object && <Ago ms={object.modifiedAtMs} />}
       </Table.Td>
     </>

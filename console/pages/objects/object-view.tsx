@@ -1,9 +1,11 @@
 /** One object or version: its content, its facts, its copies and its versions. */
 import { Anchor, Button, Stack } from '@mantine/core';
+import { useDidUpdate, usePrevious } from '@mantine/hooks';
 import { Download, FileX, Link2, Trash2 } from 'lucide-react';
 import { useState } from 'react';
 import { Link } from 'wouter';
-import { headObject, type ObjectRef } from '../../api/objects.ts';
+import { headObject, type ObjectHead, type ObjectRef } from '../../api/objects.ts';
+import { refresh } from '../../api/query-client.ts';
 import { isMissing, urlOf, useS3 } from '../../api/s3.ts';
 import { useCan } from '../../api/session.ts';
 import { Empty } from '../../ui/empty.tsx';
@@ -26,6 +28,12 @@ export function ObjectView({ object }: { readonly object: ObjectRef }) {
   const load = (signal: AbortSignal) =>
     headObject(object, signal).catch((error: unknown) => (isMissing(error) ? null : Promise.reject(error)));
   const query = useS3({ action: `s3:GetObject${suffix}`, bucket, key }, versionId, load, { everyMs: 5000 });
+  const identity = query.data && identityOf(query.data);
+  // The other parts of the page must not describe the object that this one has replaced.
+  const previous = usePrevious(identity);
+  useDidUpdate(() => {
+    if (previous !== undefined) void refresh();
+  }, [identity]);
   const onClose = () => setDialog(undefined);
   return (
     <Page
@@ -67,7 +75,7 @@ export function ObjectView({ object }: { readonly object: ObjectRef }) {
             <div className="object-view">
               <Stack gap="lg">
                 <Preview object={object} head={head} />
-                <Copies key={head.etag + head.headers['last-modified']} object={object} head={head} />
+                <Copies key={identity} object={object} head={head} />
                 <Versions object={object} />
               </Stack>
               <Stack gap="lg">
@@ -82,6 +90,11 @@ export function ObjectView({ object }: { readonly object: ObjectRef }) {
       {dialog === 'delete' && <DeleteObject object={object} onClose={onClose} />}
     </Page>
   );
+}
+
+/** The same content may be written again, so the ETag does not suffice. */
+function identityOf({ etag, headers }: ObjectHead): string {
+  return [etag, headers['last-modified'], headers['x-amz-version-id']].join();
 }
 
 function Missing({ object }: { readonly object: ObjectRef }) {

@@ -31,6 +31,8 @@ export function Versions({ object: { bucket, key } }: { readonly object: ObjectR
     initialPageParam: {} as Cursor,
     getNextPageParam: ({ next }) => (next?.['key-marker'] === key ? next : undefined),
     enabled: mayList,
+    // Old versions come and go without a change of the current one. An update loads all pages again.
+    refetchInterval: ({ state }) => state.error === null && 5000 * (state.data?.pages.length ?? 1),
   });
   const versions = query.data?.pages.flatMap(({ objects }) => objects.filter((each) => each.key === key)) ?? [];
   const hasHistory = versions.some(({ versionId, isDeleteMarker }) => versionId !== 'null' || isDeleteMarker);

@@ -4,12 +4,13 @@
  */
 import { useSyncExternalStore } from 'react';
 import { type CopyResult, copyInOrder } from '../../../../src/contracts/checkpoints/last-files/copy-order.ts';
-import { lastFilesAround } from '../../../../src/contracts/checkpoints/last-files/names.ts';
+import { lastFilesAround, parentFolder } from '../../../../src/contracts/checkpoints/last-files/names.ts';
 import { headObject } from '../../../api/objects.ts';
 import { refresh } from '../../../api/query-client.ts';
 import { isDenied } from '../../../api/request.ts';
 import { isMissing, requirePermission, s3 } from '../../../api/s3.ts';
-import { maxParallel, uploadFile } from '../../../api/upload.ts';
+import { isStored, maxParallel, uploadFile } from '../../../api/upload.ts';
+import { adoptSelections, maxNamed, type Selection, saveSelections, without } from './selections.ts';
 
 type Destination = { readonly user: string; readonly bucket: string; readonly key: string };
 
@@ -21,6 +22,8 @@ export type Upload = Destination & {
   readonly file?: File;
   uploadId?: string | undefined;
   mayReplace?: boolean;
+  /** Set if the object already had the content of the file. */
+  isSkipped?: boolean;
   /** Set for a last file once the object that it replaces is being deleted. */
   removal?: Promise<unknown>;
   error?: unknown;
@@ -44,12 +47,15 @@ const uploads = new Map<string, Upload>(
     .filter(([id]) => id.startsWith(storagePrefix))
     .map(([id, text]) => [id, { ...JSON.parse(text), state: 'interrupted', sentBytes: 0 }]),
 );
+/** The files that were chosen together in this tab, until they have all been uploaded or cancelled. */
+const batches = new Map<readonly Upload[], Destination>();
+const interrupted = new Set<Selection>();
 const queue: Upload[] = [];
 const sending = new Set<Promise<unknown>>();
 
 const listeners = new Set<() => void>();
-/** React renders again when this array is replaced. */
-const shown = { uploads: [...uploads.values()] };
+/** React renders again when one of these arrays is replaced. */
+const shown = { uploads: [...uploads.values()], interrupted: [...interrupted] };
 
 /** Returns a function that runs `work` a little later, once for all calls until then. */
 function batched(delayMs: number, work: () => void): () => void {
@@ -65,10 +71,47 @@ function batched(delayMs: number, work: () => void): () => void {
 }
 
 const refreshSoon = batched(500, () => void refresh());
+const saveSoon = batched(1000, save);
 const changed = batched(100, () => {
-  shown.uploads = [...uploads.values()];
+  Object.assign(shown, { uploads: [...uploads.values()], interrupted: [...interrupted] });
   for (const listener of listeners) listener();
+  saveSoon();
 });
+
+function save(): void {
+  const running = [...batches].flatMap(([batch, { user, bucket, key }]): Selection[] => {
+    const files = batch.filter((upload) => upload.state === 'done' || isListed(upload));
+    const missing = files.filter(({ state }) => state !== 'done').map((upload) => upload.key);
+    if (missing.length === 0) batches.delete(batch);
+    // A single file in parts has a record of its own.
+    if (missing.length === 0 || (files.length === 1 && files[0]?.uploadId !== undefined)) return [];
+    const counts = { files: files.length, missingFiles: missing.length };
+    return [{ user, bucket, key, ...counts, missing: missing.slice(0, maxNamed) }];
+  });
+  saveSelections([...interrupted, ...running]);
+}
+
+window.addEventListener('pagehide', save);
+adoptSelections((selections) => {
+  for (const selection of selections) interrupted.add(selection);
+  save();
+  changed();
+});
+
+export function dismissSelection(selection: Selection): void {
+  interrupted.delete(selection);
+  changed();
+}
+
+/** From now on, the new uploads count for their files, and the interrupted selections no longer do. */
+function addBatch(folder: Destination, batch: readonly Upload[]): void {
+  batches.set(batch, folder);
+  const ids = new Set(batch.map(idOf));
+  const earlier = [...interrupted].flatMap((each) => without(each, (key) => ids.has(idOf({ ...each, key }))));
+  interrupted.clear();
+  for (const selection of earlier) interrupted.add(selection);
+  save();
+}
 
 function subscribe(listener: () => void): () => void {
   listeners.add(listener);
@@ -77,6 +120,10 @@ function subscribe(listener: () => void): () => void {
 
 export function useUploads(user: string): readonly Upload[] {
   return useSyncExternalStore(subscribe, () => shown.uploads).filter((upload) => upload.user === user);
+}
+
+export function useInterrupted(user: string): readonly Selection[] {
+  return useSyncExternalStore(subscribe, () => shown.interrupted).filter((selection) => selection.user === user);
 }
 
 window.addEventListener('beforeunload', (event) => {
@@ -90,6 +137,7 @@ window.addEventListener('beforeunload', (event) => {
 export async function addUploads(folder: Destination, files: readonly ChosenFile[]): Promise<void> {
   const added = files.map(({ path, file }) => register({ ...folder, key: folder.key + path }, file));
   added.sort((left, right) => Number(left.key > right.key) - Number(left.key < right.key));
+  addBatch(folder, added);
   changed();
   const byKey = new Map(added.map((upload) => [upload.key, upload]));
   await copyInOrder(added, {
@@ -124,7 +172,9 @@ function isListed(upload: Upload): boolean {
 }
 
 export function resumeUpload(upload: Upload, file: File): void {
-  startUpload(register(upload, file));
+  const resumed = register(upload, file);
+  addBatch({ ...upload, key: parentFolder(upload.key) }, [resumed]);
+  startUpload(resumed);
 }
 
 /** The new upload continues an earlier one to the same key, if there is one. */
@@ -169,7 +219,11 @@ async function send(upload: Upload): Promise<void> {
   const refuseToReplace = async () => {
     if (!upload.mayReplace && (await exists(upload, stop.signal))) throw new ObjectExists();
   };
-  await refuseToReplace();
+  if (!upload.mayReplace && (await exists(upload, stop.signal))) {
+    if (!(await isStored({ bucket, key, file, signal: stop.signal }))) throw new ObjectExists();
+    upload.isSkipped = true;
+    return await finish(upload, uploadId);
+  }
   if (upload.heldBack !== undefined) throw upload.heldBack;
   if (upload.mayReplace) for (const last of upload.lastFiles ?? []) if (isListed(last)) await removeLastFile(last);
   await uploadFile({
@@ -189,12 +243,16 @@ async function send(upload: Upload): Promise<void> {
       changed();
     },
   });
+  await finish(upload, uploadId);
+}
+
+async function finish(upload: Upload, earlierId: string | undefined): Promise<void> {
   localStorage.removeItem(idOf(upload));
   Object.assign(upload, { state: 'done', uploadId: undefined });
   upload.onEnd?.('done');
   refreshSoon();
-  // The earlier multipart upload is still open if this file was too small to use it.
-  await abortParts({ bucket, key, uploadId });
+  // The earlier multipart upload is still open if this file was skipped, or too small to use it.
+  await abortParts({ ...upload, uploadId: earlierId });
 }
 
 /** A user who may only write cannot know whether the object exists. */

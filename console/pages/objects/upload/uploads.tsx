@@ -10,7 +10,17 @@ import { Section } from '../../../ui/page.tsx';
 import { sentence } from '../../../ui/prose.tsx';
 import { Badge, Meter } from '../../../ui/state.tsx';
 import { nameOf, s3Url } from '../address.ts';
-import { dismissUpload, lastFilesAtStake, resumeUpload, startUpload, type Upload, useUploads } from './queue.ts';
+import { Interrupted } from './interrupted.tsx';
+import {
+  dismissUpload,
+  lastFilesAtStake,
+  resumeUpload,
+  startUpload,
+  type Upload,
+  useInterrupted,
+  useUploads,
+} from './queue.ts';
+import type { Selection } from './selections.ts';
 
 const maxShown = 5;
 /** The uploads that need the user come first. */
@@ -18,14 +28,16 @@ const order = ['failed', 'exists', 'interrupted', 'sending', 'waiting', 'done'] 
 
 /** Shows the uploads to a bucket, if there are any. */
 export function Uploads({ bucket }: { readonly bucket: string }) {
-  const uploads = useUploads(useSession().name).filter((upload) => upload.bucket === bucket);
+  const { name: user } = useSession();
+  const uploads = useUploads(user).filter((upload) => upload.bucket === bucket);
+  const selections = useInterrupted(user).filter((selection) => selection.bucket === bucket);
   const [toConfirm, setToConfirm] = useState<readonly Upload[]>();
   const replace = (some: readonly Upload[]) =>
     lastFilesAtStake(some).length > 0 ? setToConfirm(some) : some.forEach(startUpload);
   const byState = Object.groupBy(uploads, ({ state }) => state);
   const sorted = order.flatMap((state) => byState[state] ?? []);
   const [first] = sorted;
-  if (first === undefined) return null;
+  if (first === undefined && selections.length === 0) return null;
   const { done = [], failed = [], exists = [] } = byState;
   const button = (label: string, onClick: () => void) => (
     <Button variant="default" size="xs" onClick={onClick}>
@@ -35,27 +47,41 @@ export function Uploads({ bucket }: { readonly bucket: string }) {
   return (
     <Section
       title="Uploads"
-      description={
-        <span role="status">{`${printCount(done.length)} of ${counted(uploads.length, 'file')} uploaded`}</span>
-      }
+      description={<span role="status">{describeProgress(uploads, selections)}</span>}
       actions={
         <>
           {failed.length > 1 && button('Retry all', () => failed.forEach(startUpload))}
           {exists.length > 1 && button(`Replace all ${printCount(exists.length)}`, () => replace(exists))}
+          {exists.length > 1 && button(`Skip all ${printCount(exists.length)}`, () => exists.forEach(dismissUpload))}
           {done.length === uploads.length
-            ? button('Clear', () => done.forEach(dismissUpload))
+            ? done.length > 0 && button('Clear', () => done.forEach(dismissUpload))
             : uploads.length > 1 && button('Cancel the rest', () => uploads.forEach(dismissUpload))}
         </>
       }
     >
+      {selections.map((selection) => (
+        <Interrupted key={`${selection.files}/${selection.missing[0]}`} selection={selection} />
+      ))}
       {sorted.slice(0, maxShown).map((upload) => (
         <UploadRow key={upload.key} upload={upload} onReplace={() => replace([upload])} />
       ))}
       {sorted.length > maxShown && <Text c="dimmed">And {printCount(sorted.length - maxShown)} more.</Text>}
-      <Command>{sh`copyset cp ${`./${nameOf(first.key)}`} ${s3Url(first)}`}</Command>
+      {first && <Command>{sh`copyset cp ${`./${nameOf(first.key)}`} ${s3Url(first)}`}</Command>}
       {toConfirm && <ReplaceDialog uploads={toConfirm} onClose={() => setToConfirm(undefined)} />}
     </Section>
   );
+}
+
+/** An interrupted upload in parts has a row, and is also among the missing files of its selection. */
+function describeProgress(uploads: readonly Upload[], selections: readonly Selection[]): string {
+  const missing = new Set(selections.flatMap((selection) => selection.missing));
+  const own = uploads.filter(({ key }) => !missing.has(key));
+  const done = own.filter(({ state }) => state === 'done');
+  const files = selections.reduce((sum, each) => sum + each.files, own.length);
+  const arrived = selections.reduce((sum, each) => sum + each.files - each.missingFiles, done.length);
+  const skipped = done.filter(({ isSkipped }) => isSkipped).length;
+  const earlier = skipped > 0 ? `, of which ${counted(skipped, 'was', 'were')} already there` : '';
+  return `${printCount(arrived)} of ${counted(files, 'file')} uploaded${earlier}`;
 }
 
 function ReplaceDialog({ uploads, onClose }: { readonly uploads: readonly Upload[]; readonly onClose: () => void }) {
@@ -99,7 +125,7 @@ function UploadRow({ upload, onReplace }: { readonly upload: Upload; readonly on
   return (
     <Group wrap="nowrap" gap="sm">
       <Stack gap={0} flex={1} miw={0}>
-        <Text fw={500} truncate>
+        <Text fw={500} style={{ overflowWrap: 'anywhere' }}>
           {name}
         </Text>
         <Text size="xs" c={state === 'failed' ? 'var(--bad)' : 'dimmed'}>
@@ -111,7 +137,7 @@ function UploadRow({ upload, onReplace }: { readonly upload: Upload; readonly on
           <Meter fraction={sentBytes / bytes} label={`Upload of ${name}`} />
         </Box>
       )}
-      {state === 'done' && <Badge tone="good">Uploaded</Badge>}
+      {state === 'done' && <Badge tone="good">{upload.isSkipped ? 'Already there' : 'Uploaded'}</Badge>}
       {(state === 'failed' || state === 'exists') && (
         <Button variant="default" size="xs" onClick={state === 'failed' ? () => startUpload(upload) : onReplace}>
           {state === 'failed' ? 'Retry' : 'Replace'}
