@@ -43,7 +43,7 @@ describe.skipIf(noBrowser)(`the page Models${needsBrowser}`, () => {
     await visit.section('History').getByRole('link', { name: markup }).waitFor();
     await visit
       .section('Use this revision')
-      .getByText(`from_pretrained("team/model", revision="${commitOid}")`)
+      .getByText(`snapshot_download("team/model", revision="${commitOid}")`)
       .waitFor();
     const [download] = await Promise.all([
       page.waitForEvent('download'),
