@@ -103,7 +103,7 @@ function AddRule({ bucket, current, onClose }: Editor<readonly LifecycleRule[]>)
   const deletesData = days.objects + days.versions !== '';
   const movesData = days.coldObjects + days.coldVersions !== '';
   const fields = (kinds: readonly (keyof typeof ages)[], minDays: number) => (
-    <Group grow gap="xs">
+    <Group grow gap="xs" align="flex-end">
       {kinds.map((kind) => (
         <TextInput
           key={kind}
