@@ -146,7 +146,7 @@ function PlanDialog({ label, noun, command, ifEmpty, call, children, ...dialog }
     const title = `The ${noun} ${ended.some(({ result }) => result === 'failed') ? 'is incomplete' : 'is done'}`;
     showResult({ title, body: <Result steps={ended} /> });
   };
-  const state = plan.isFetching ? 'Asking the sites for the plan…' : 'This is the plan. Nothing has changed yet.';
+  const state = plan.isFetching ? 'Asking the sites for the plan…' : 'This is the plan. Its steps have not run yet.';
   return (
     <ActionDialog
       {...dialog}

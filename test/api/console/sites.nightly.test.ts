@@ -26,6 +26,7 @@ describe.skipIf(noBrowser)(`the page Sites${needsBrowser}`, () => {
     await east.stop();
     const picture = page.getByRole('img', { name: 'Site east is unreachable' });
     expect(await picture.getAttribute('aria-label')).toContain('1 bucket, unreachable');
+    await visit.section('Links').getByText('and take over from it. That gives up').waitFor();
     await visit.review('sites-two');
 
     expect(await page.getByRole('button', { name: 'Take over' }).count()).toBe(0);

@@ -122,7 +122,7 @@ async function resolve(world: World, node: Node, issue: Issue, remedies: readonl
   return (await insist(patienceMs, hasEnded)) ?? fail(`it still says so after \`${line}\`.`);
 }
 
-/** The advice says: "If the move would abort open uploads, the command names them: let them finish, or add --force." */
+/** The advice says: "If the move would abort open uploads, the plan names them: let them finish, or force it." */
 async function applyDespiteUploads(world: World, node: Node, issue: Issue, remedy: Remedy): Promise<CommandResult> {
   const result = await applyRemedy(world, node, issue, remedy);
   if (remedy.line !== 'copyset failback' || !isRefusedForUploads(result)) return result;

@@ -2,6 +2,7 @@
 
 import { sh } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
+import { orRun } from '../../../contracts/admin/advice.ts';
 import type { GroupStatus } from '../../../contracts/admin/group-service.ts';
 import { type Issue, issue } from '../../../contracts/admin/issues.ts';
 import {
@@ -133,7 +134,7 @@ function describeColdFailure(site: string, links: readonly BucketLink[]): Issue 
     { site, buckets: bucketsOf(links) },
     (_, show) =>
       `Too few cold volumes work in site ${site}, so it may be unable to read the cold objects of ` +
-      `${nameBuckets(links)}. Replication goes on. Run ${show('copyset status', { site })} there.`,
+      `${nameBuckets(links)}. Replication goes on. Check the status there ${orRun(show('copyset status', { site }))}.`,
   );
 }
 

@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { sh } from '../../../base/shell.ts';
+import { orRun } from '../../../contracts/admin/advice.ts';
 import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
 import type { BucketReplicationStatus, LinkState, LinkStatus } from '../../../contracts/admin/replication-status.ts';
 import { logHeadCodec, logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
@@ -90,9 +91,9 @@ function problemOf(deps: SiteDependencies, bucket: ReplicatedBucket, links: read
     const [site] = bucket.sites.replicas;
     const text = (offer: Offer) =>
       `This site has lost changes of bucket ${bucket.name} that other sites have received, so it refuses requests. ` +
-      'It was probably restored from an old copy. To keep those changes, run ' +
-      `${offer(sh`copyset failover --from ${self} --force`, { site })} at site ${site}. To go back to the old copy ` +
-      'in all sites instead, force a failover of the bucket here.';
+      'It was probably restored from an old copy. To keep those changes, take over from this site ' +
+      `at site ${site} ${orRun(offer(sh`copyset failover --from ${self} --force`, { site }))}. To go back to the old ` +
+      'copy in all sites instead, force a failover of the bucket here.';
     return issue('replication.home_restored', about, text);
   }
   const isHomeSilent = home !== self && links.some(({ from, state }) => from === home && state === 'unreachable');
@@ -102,7 +103,8 @@ function problemOf(deps: SiteDependencies, bucket: ReplicatedBucket, links: read
     about,
     (offer) =>
       `Site ${home}, the home of bucket ${bucket.name}, does not answer. ${whyNoFailover(deps, bucket)} ` +
-      `If site ${home} is down, run ${offer(sh`copyset failover --from ${home} --dry-run`)} here.`,
+      `If site ${home} is down, read the plan of a failover here ` +
+      `${orRun(offer(sh`copyset failover --from ${home} --dry-run`))}.`,
   );
 }
 

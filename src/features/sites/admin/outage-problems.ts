@@ -5,6 +5,7 @@
 
 import { sh } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
+import { orForce, orRun } from '../../../contracts/admin/advice.ts';
 import type { GroupStatus } from '../../../contracts/admin/group-service.ts';
 import type { IssueCode } from '../../../contracts/admin/issue-codes.ts';
 import { type Issue, issue, type Offer } from '../../../contracts/admin/issues.ts';
@@ -106,11 +107,11 @@ function describeOutage(site: string, facts: OutageFacts): Issue {
       undecided.length + unreadable.length === 0
         ? ''
         : `If those cannot wait, the plan of a failover from site ${site} names a command for each bucket. `;
-    if (hasMoved) return `${meanwhile}When it is back, run ${offer('copyset failback', { site })} there.`;
+    if (hasMoved) return `${meanwhile}When it is back, fail back there ${orRun(offer('copyset failback', { site }))}.`;
     const invite = offer(sh`copyset site invite ${site} --replace`, { site: group.home });
     return (
       `${meanwhile}Replication continues by itself when it is back. If its data is lost, let a new store take its ` +
-      `place with ${invite}${group.self === group.home ? '' : ` at site ${group.home}`}.`
+      `place: invite it again${group.self === group.home ? '' : ` at site ${group.home}`} ${orRun(invite)}.`
     );
   };
   const codes: readonly (readonly [boolean, IssueCode])[] = [
@@ -131,8 +132,9 @@ function describeLostHome(site: string, buckets: Buckets): Issue {
     (offer) =>
       `Site ${site} is the home of ${nameBuckets(buckets)}, but has lost data that this site has received. It was ` +
       'probably rebuilt, or restored from an old copy. To go on with the copies in the other sites, and give up the ' +
-      `writes that only site ${site} had, run ${offer(sh`copyset failover --from ${site} --force`)}. If a bucket was ` +
-      'deleted there on purpose, end its replication here instead, with `copyset bucket replicate --stop`.',
+      `writes that only site ${site} had, take over from it ` +
+      `${orRun(offer(sh`copyset failover --from ${site} --force`))}. If a bucket was deleted there on purpose, stop ` +
+      `replicating it here instead ${orRun('`copyset bucket replicate --stop`')}.`,
   );
 }
 
@@ -141,10 +143,11 @@ function adviseFailover(site: string, homed: Buckets, offer: Offer): string {
     failsOverAutomatically && standby?.state === 'ready';
   const automatic = homed.filter(isAutomatic);
   const wait = automatic.length === 0 ? '' : `The standby of ${nameBuckets(automatic)} should take over by itself. `;
+  const command = offer(sh`copyset failover --from ${site} --force`);
   return (
-    `${wait}If site ${site} is down and will not be back soon, keep clients away from it, and run ` +
-    `${offer(sh`copyset failover --from ${site} --force`)}. That gives up the writes and the changes of access keys ` +
-    'that have not left that site, and stops waiting for it as a standby. Without --force, it only shows the plan.'
+    `${wait}If site ${site} is down and will not be back soon, keep clients away from it, and take over from it ` +
+    `${orRun(command, 'without --force, it only shows the plan')}. That gives up the writes and the changes of ` +
+    'access keys that have not left that site, and stops waiting for it as a standby.'
   );
 }
 
@@ -175,11 +178,11 @@ function describeReturn(site: string, facts: OutageFacts): Issue[] {
     diverged.length === 0
       ? ''
       : ` The replication of ${nameBuckets(diverged)} has stopped, because site ${site} has writes that the new home ` +
-        'lacks. The command sets them aside.';
+        'lacks. A failback sets them aside.';
   const text = (offer: Offer) =>
-    `Other sites have taken over ${taken.join(', ')} from site ${site}. To bring that site back, run ` +
-    `${offer('copyset failback', { site })} ${isSelf ? 'here' : 'there'}.${state} With --stay, it moves nothing ` +
-    'back. If the move would abort open uploads, the command names them: let them finish, or add --force.';
+    `Other sites have taken over ${taken.join(', ')} from site ${site}. To bring that site back, fail back ` +
+    `${isSelf ? 'here' : 'there'} ${orRun(offer('copyset failback', { site }), 'with --stay, it moves nothing back')}.` +
+    `${state} If the move would abort open uploads, the plan names them: let them finish, or force it ${orForce}.`;
   return [
     issue(
       diverged.length > 0 ? 'replication.stopped' : 'site.failed_over',
