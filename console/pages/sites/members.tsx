@@ -163,7 +163,8 @@ function LimitDialog({ site, onClose }: { readonly site: GroupSiteStatus } & Clo
       />
       {peerLimit !== undefined && (
         <Notice>
-          {`Site ${name} allows ${describeBandwidth(peerLimit)}. The lower limit applies, and only that site can raise its own.`}
+          Site {name} allows {describeBandwidth(peerLimit)}. The lower limit applies, and only that site can raise its
+          own.
         </Notice>
       )}
     </ActionDialog>

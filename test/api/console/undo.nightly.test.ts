@@ -55,7 +55,7 @@ describe.skipIf(noBrowser)(`the undo on the page Sites${needsBrowser}`, () => {
     await expect.poll(async () => (await east.admin.listReplication())[0]?.links[0]?.state).toBe('in-sync');
     await s3.deleteObjects({ Bucket, Delete: { Objects } });
 
-    const link = `/sites?${new URLSearchParams({ action: 'undo:runs', prefix: 'a & b/' })}`;
+    const link = `/sites?${new URLSearchParams({ action: 'undo:runs', prefix: 'a & b/' }).toString()}`;
     await using atHome = await browser.open(east.admin, east.server.credentials, link);
     await atHome.page.getByText('is kept by site west').waitFor();
     await atHome.review('sites-undo-elsewhere');

@@ -181,7 +181,8 @@ function describeReturn(site: string, facts: OutageFacts): Issue[] {
         'lacks. A failback sets them aside.';
   const text = (offer: Offer) =>
     `Other sites have taken over ${taken.join(', ')} from site ${site}. To bring that site back, fail back ` +
-    `${isSelf ? 'here' : 'there'} ${orRun(offer('copyset failback', { site }), 'with --stay, it moves nothing back')}.` +
+    `${isSelf ? 'here' : 'there'} ` +
+    `${orRun(offer('copyset failback', { site }), 'with --stay, it moves nothing back')}.` +
     `${state} If the move would abort open uploads, the plan names them: let them finish, or force it ${orForce}.`;
   return [
     issue(

@@ -32,7 +32,8 @@ export function homeWasRestored(bucket: string, home: string): CopysetError {
     'failover',
     `Site ${home} has lost changes of bucket ${bucket} that other sites have received, so it refuses requests. It`,
     `was probably restored from an old copy. Force a failover ${orRun(cmd`copyset failover ${bucket} --force`)}`,
-    `in the site whose copy should win: in a replica to keep those changes, or in site ${home} to go back to the old copy`,
+    `in the site whose copy should win: in a replica to keep those changes, or in site ${home} to go back to the`,
+    'old copy',
   );
 }
 
@@ -74,9 +75,9 @@ export function nameTaken(bucket: string, site: string): CopysetError {
 export function independentCopy(bucket: string, site: string): CopysetError {
   const { message } = stop(
     `Site ${site} has an independent bucket ${bucket}, which clients may be writing to. In the home, choose the`,
-    `bucket's sites again ${orRun(cmd`copyset bucket replicate ${bucket} --sites SITES --force`)}. If you leave ${site}`,
-    'out, its bucket stays as it is. Otherwise that bucket becomes a replica again: its own writes stop being visible,',
-    'and a rejoin sets them aside',
+    `bucket's sites again ${orRun(cmd`copyset bucket replicate ${bucket} --sites SITES --force`)}. If you leave`,
+    `${site} out, its bucket stays as it is. Otherwise that bucket becomes a replica again: its own writes stop being`,
+    'visible, and a rejoin sets them aside',
   );
   return new CopysetError('precondition_failed', message, { details: { reason: 'independent' } });
 }

@@ -121,7 +121,8 @@ export async function requireBelowBucketLimit(
   options: CallOptions,
 ): Promise<void> {
   if ((await context.buckets.where(isReplicated, options)).length < limits.maxBuckets) return;
-  const hint = `use prefixes of fewer buckets, or stop replicating one ${orRun('`copyset bucket replicate BUCKET --stop`')}`;
+  const stop = orRun('`copyset bucket replicate BUCKET --stop`');
+  const hint = `use prefixes of fewer buckets, or stop replicating one ${stop}`;
   const problem = `Site ${name} has ${counted(limits.maxBuckets, 'replicated bucket')}, which is the limit`;
   throw new CopysetError('request.too_large', problem, { details: { hint } });
 }

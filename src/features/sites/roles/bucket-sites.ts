@@ -82,13 +82,7 @@ export async function trySetRoles(
   // In this check, `isFromOption` tells the other site that the bucket is still a placeholder.
   const isFromOption = (await isPlaceholder(context.kv, record, options)) || undefined;
   const checkOffer = (site: string) =>
-    offerTo(site, { ...record, isFromOption, sites: planned }, true).then(
-      () => [],
-      (error: unknown) => {
-        if (change.sites === undefined || !isIndependentCopy(error)) throw error;
-        return [lossOfIndependentCopy(record.name, site)];
-      },
-    );
+    offerTo(site, { ...record, isFromOption, sites: planned }, true).then(() => [], asLoss(record, site, change));
   // The refusal names everything that `--force` would accept.
   const copies = (await Promise.all(planned.replicas.map(checkOffer))).flat();
   const losses = force === true ? [] : [...lossesOf(record, planned), ...copies];
@@ -114,11 +108,16 @@ export async function trySetRoles(
   await Promise.all(planned.replicas.map((site) => offerTo(site, stored, false)));
 }
 
-function lossOfIndependentCopy(bucket: string, site: string): string {
-  return (
-    `Site ${site} has an independent bucket ${bucket}, which clients may be writing to. It would become a replica ` +
-    'again: objects that were deleted there return, and its own writes stop being visible. A rejoin sets those aside.'
-  );
+/** For `catch`: returns the loss if `force` would overrule the site's refusal, and otherwise throws it again. */
+function asLoss({ name }: BucketRecord, site: string, change: RoleChange): (error: unknown) => string[] {
+  return (error) => {
+    if (change.sites === undefined || !isIndependentCopy(error)) throw error;
+    return [
+      `Site ${site} has an independent bucket ${name}, which clients may be writing to. It would become a replica ` +
+        'again: objects that were deleted there return, and its own writes stop being visible. A rejoin sets ' +
+        'those aside.',
+    ];
+  };
 }
 
 function checkHome(bucket: BucketRecord): void {

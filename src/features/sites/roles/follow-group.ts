@@ -78,7 +78,8 @@ export async function lossesWithout(deps: SiteDependencies, group: GroupView, si
   const losses = [
     homeOf.length > 0 &&
       `Site ${site} is the home of ${named(homeOf)}, which would accept no writes and lack those that have not been ` +
-        `replicated. To avoid that, first take over from it in another site ${orRun(cmd`copyset failover --from ${site}`)}.`,
+        'replicated. To avoid that, first take over from it in another site ' +
+        `${orRun(cmd`copyset failover --from ${site}`)}.`,
     standbyOf.length > 0 &&
       `Site ${site} is the standby of ${named(standbyOf)}, whose acknowledged writes could then be lost with the ` +
         `home. To avoid that, first choose another one ${orRun('`copyset bucket replicate BUCKET --standby SITE`')}.`,

@@ -6,11 +6,11 @@
  * 3. The steps run (steps.ts). Each is complete in itself, so a repeated command plans only those that are left.
  */
 
-import { hash } from 'node:crypto';
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
 import { Semaphore } from '../../../../base/async/semaphore.ts';
 import { CopysetError } from '../../../../base/errors.ts';
+import { sha256 } from '../../../../base/hash/hash.ts';
 import {
   type FailoverMode,
   type FailoverReport,
@@ -183,7 +183,7 @@ async function* carryOut(
   { force = false, dryRun = false, stay = false, planId: confirmedId }: FailoverMode & { readonly stay?: boolean },
   options: CallOptions,
 ): AsyncGenerator<FailoverReport> {
-  const planId = hash('sha256', outlineOfPlan(steps));
+  const planId = Buffer.from(sha256(Buffer.from(outlineOfPlan(steps)))).toString('hex');
   if (confirmedId !== undefined && confirmedId !== planId)
     throw new CopysetError('conflict', 'Nothing was done, because the plan has changed', {
       details: { hint: 'read the new plan' },

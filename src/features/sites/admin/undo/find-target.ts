@@ -60,7 +60,7 @@ export function emptiedSinceMs({ losses, deleted }: DeletedTally): number {
 function describeOther(tally: DeletedTally): string {
   const { name, atMs } = tally.deleted;
   const command = cmd`copyset undo s3://${name} --since ${printSince(emptiedSinceMs(tally))} --into NEW-NAME`;
-  return `Another bucket named ${name} was deleted at ${printSince(atMs)}, and it can be brought back ${orRun(command)}`;
+  return `Another bucket named ${name} was deleted at ${printSince(atMs)}, and can be brought back ${orRun(command)}`;
 }
 
 function notDeletedSince(bucket: string, last: DeletedTally | undefined, isRenamed: boolean): CopysetError {

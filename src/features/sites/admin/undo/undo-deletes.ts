@@ -228,7 +228,7 @@ function catchUpWithHome(deps: UndoDependencies, name: string, options: CallOpti
     const { home } = bucket.sites;
     await catchUpWith({ deps, bucket, site: home }, options).catch((cause: unknown) => {
       if (!isSiteFailure(cause)) throw cause;
-      const advice = `If that site is lost, first force a failover here ${orRun(cmd`copyset failover ${name} --force`)}`;
+      const advice = `If that site is lost, force a failover here ${orRun(cmd`copyset failover ${name} --force`)}`;
       const message = `The undo needs site ${home}, the home of bucket ${name}. ${cause.message}. ${advice}`;
       throw new CopysetError(cause.code, message, { cause });
     });
