@@ -853,6 +853,15 @@ groups:
           description: "Repeat `copyset backup restore`, or delete the unfinished bucket."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#backuprestore_unfinished
 
+      - alert: CopysetBackupRestoreIncomplete
+        expr: max by (code, job, bucket) (copyset_issue{code="backup.restore_incomplete"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A restore has left objects out of a bucket."
+          description: "Restore them from another snapshot. Then delete the bucket, or run `copyset bucket set --accept-missing`."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#backuprestore_incomplete
+
       - alert: CopysetSiteUnreachable
         expr: max by (code, job, site) (copyset_issue{code="site.unreachable"}) > 0 unless on (job, site) copyset_issue{code=~"replication.home_unreachable|replication.standby_unreachable|replication.standby_not_ready"}
         for: 5m

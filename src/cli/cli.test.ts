@@ -72,6 +72,7 @@ const service: AdminService = {
   restoreBackup: () => each([]),
   cancelRestore: async () => ({ wasRunning: false }),
   listBackups: async () => ({ snapshots: [], damaged: [] }),
+  listSnapshotBuckets: async () => [],
   listConflicts: () => each([]),
   measureSharing: async () => ({ objects: 0, bytes: 0, distinctBytes: 0, isEstimate: false, isAll: true }),
   explainLifecycle: () => each([]),

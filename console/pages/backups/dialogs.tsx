@@ -1,5 +1,5 @@
-/** The dialogs that verify, restore and prune snapshots, and stop a restore. */
-import { List, NativeSelect, Text, TextInput } from '@mantine/core';
+/** The dialogs that verify and prune snapshots, and stop a restore. */
+import { List, NativeSelect, Text } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
 import { useEffect, useState } from 'react';
 import { sh } from '../../../src/base/shell.ts';
@@ -10,13 +10,12 @@ import { callAdmin, streamAdmin } from '../../api/admin.ts';
 import type { FollowedJob } from '../../api/jobs.ts';
 import { useNewSignal } from '../../api/signal.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
-import { BucketInput } from '../../ui/bucket-input.tsx';
 import { timeOf } from '../../ui/data.tsx';
 import { JobBar } from '../../ui/job-bar.tsx';
 import { Notice } from '../../ui/notice.tsx';
 
 type Props = { readonly job: FollowedJob; readonly onClose: () => void };
-type SnapshotProps = Props & { readonly snapshot: SnapshotStatus };
+export type SnapshotProps = Props & { readonly snapshot: SnapshotStatus };
 
 const maxListed = 8;
 
@@ -42,47 +41,6 @@ export function VerifyDialog({ snapshot, job, onClose }: SnapshotProps) {
     >
       <Text>This checks that the snapshot can be restored, and lists the objects that cannot.</Text>
       <NativeSelect label="Data to read" data={choices} value={percent} onChange={setPercent} data-autofocus />
-    </ActionDialog>
-  );
-}
-
-export function RestoreDialog({ snapshot, url, job, onClose }: SnapshotProps & { readonly url: string }) {
-  const [bucket, setBucket] = useInputState('');
-  const [prefix, setPrefix] = useInputState('');
-  const [into, setInto] = useInputState('');
-  const input = { snapshot: snapshot.id, bucket, prefix, into: into || undefined };
-  const command = [
-    sh`copyset backup restore ${url} ${`s3://${bucket || 'BUCKET'}/${prefix}`} --at ${shortId(snapshot)}`,
-    into && sh`--into ${into}`,
-  ];
-  return (
-    <ActionDialog
-      title={`Restore from the snapshot of ${timeOf(snapshot.atMs)}`}
-      label="Restore"
-      command={command.filter(Boolean).join(' ')}
-      isDisabled={bucket === ''}
-      run={() => job.start((signal) => streamAdmin('restoreBackup', input, signal))}
-      onClose={onClose}
-    >
-      <BucketInput
-        label="Bucket"
-        description="It may have been deleted since."
-        value={bucket}
-        onChange={setBucket}
-        data-autofocus
-      />
-      <TextInput
-        label="Prefix (optional)"
-        description="Only the objects whose keys begin with it are restored."
-        value={prefix}
-        onChange={setPrefix}
-      />
-      <TextInput
-        label="Name of the new bucket"
-        description="Needed if the original exists. You can then put objects back with copyset sync."
-        value={into}
-        onChange={setInto}
-      />
     </ActionDialog>
   );
 }

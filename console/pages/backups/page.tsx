@@ -19,6 +19,7 @@ import { Notice } from '../../ui/notice.tsx';
 import { Page } from '../../ui/page.tsx';
 import { sentence } from '../../ui/prose.tsx';
 import { StopDialog } from './dialogs.tsx';
+import { IncompleteBuckets } from './restore.tsx';
 import { Snapshots } from './snapshots.tsx';
 
 const backupJobs: readonly JobKind[] = ['backup', 'drill', 'prune', 'restore'];
@@ -26,7 +27,7 @@ const backupJobs: readonly JobKind[] = ['backup', 'drill', 'prune', 'restore'];
 export function BackupsPage() {
   const status = useStatus();
   const job = useJob();
-  const { backups, jobs = [] } = status.data ?? {};
+  const { backups, jobs = [], issues = [] } = status.data ?? {};
   // A key may have the permissions for backups without that for the status.
   const isBlind = isDenied(status.error);
   const running = jobs.filter(({ kind }) => backupJobs.includes(kind));
@@ -56,6 +57,7 @@ export function BackupsPage() {
   const content = (
     <>
       {backups && <Summary {...backups} />}
+      <IncompleteBuckets issues={issues} />
       <Jobs own={job} running={running} actionsOf={stopButton} />
       <Snapshots backups={backups} job={job} runningJobs={running.length} />
     </>

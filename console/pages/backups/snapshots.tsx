@@ -15,7 +15,8 @@ import { Named } from '../../ui/named.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Badge } from '../../ui/state.tsx';
-import { PruneDialog, RestoreDialog, shortId, VerifyDialog } from './dialogs.tsx';
+import { PruneDialog, shortId, VerifyDialog } from './dialogs.tsx';
+import { RestoreDialog } from './restore.tsx';
 
 const firstRows = 10;
 
@@ -48,6 +49,7 @@ const facts: readonly Column<SnapshotStatus>[] = [
     cell: (snapshot) => (
       <Group gap="xs">
         <code className="inline-code">{shortId(snapshot)}</code>
+        {snapshot.isDamaged && <Badge tone="bad">damaged</Badge>}
         {snapshot.unreadable > 0 && <Badge tone="bad">lacks {counted(snapshot.unreadable, 'version')}</Badge>}
         {snapshot.excludedBuckets?.length ? (
           <Text size="xs" c="dimmed">

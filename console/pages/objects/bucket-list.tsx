@@ -7,6 +7,7 @@ import { Link, useLocation } from 'wouter';
 import { sh } from '../../../src/base/shell.ts';
 import { describeFork } from '../../../src/clients/terminal/describe-fork.ts';
 import { printBytes, printCount, printLine } from '../../../src/clients/terminal/print.ts';
+import { describeMissing } from '../../../src/contracts/admin/backup-service.ts';
 import type { BucketStatus } from '../../../src/contracts/admin/contract.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { useBuckets } from '../../api/buckets.ts';
@@ -42,7 +43,7 @@ export function BucketList() {
   );
 }
 
-type Named = Pick<BucketStatus, 'name' | 'createdAtMs' | 'fork'>;
+type Named = Pick<BucketStatus, 'name' | 'createdAtMs' | 'fork' | 'incompleteRestore'>;
 
 function BucketTable<Row extends Named>(props: {
   readonly prefix: string;
@@ -53,9 +54,10 @@ function BucketTable<Row extends Named>(props: {
   const columns: readonly Column<Row>[] = [
     {
       head: 'Bucket',
-      cell: ({ name, fork }) => (
+      cell: ({ name, fork, incompleteRestore }) => (
         <>
           <PlaceLink href={hrefOf(name)} icon={<Database size={16} aria-hidden />} text={name} />
+          {incompleteRestore && <Badge tone="bad">restored, but {describeMissing(incompleteRestore)}</Badge>}
           {fork && (
             <Text size="xs" c="dimmed">
               {describeFork(fork)}

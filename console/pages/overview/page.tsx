@@ -1,5 +1,5 @@
 /** Answers "is my data safe, and where?" at a glance. */
-import { Box, Button, Group, Stack, Text } from '@mantine/core';
+import { Box, Button, Group, Text } from '@mantine/core';
 import { ScanSearch, ShieldAlert, ShieldCheck, ShieldQuestionMark, ShieldX } from 'lucide-react';
 import { type ReactNode, useState } from 'react';
 import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
@@ -11,10 +11,11 @@ import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { Ago } from '../../ui/data.tsx';
 import { Jobs } from '../../ui/jobs.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
-import { ErrorNotice, Notice } from '../../ui/notice.tsx';
-import { Page, Section } from '../../ui/page.tsx';
+import { ErrorNotice } from '../../ui/notice.tsx';
+import { Page } from '../../ui/page.tsx';
 import { Capacity } from './capacity.tsx';
 import { FirstSteps } from './first-steps.tsx';
+import { Problems } from './problems.tsx';
 import { Protection } from './protection.tsx';
 import { Traffic } from './traffic.tsx';
 
@@ -85,24 +86,6 @@ function Headline({ safety, summary, hasReservations, children }: HeadlineProps)
         )}
       </Box>
     </Group>
-  );
-}
-
-function Problems({ status: { problems, warnings, safety } }: { readonly status: StoreStatus }) {
-  if (problems.length + warnings.length === 0) return null;
-  return (
-    <Section title="Needs attention">
-      <Stack gap="xs">
-        {problems.map((text) => (
-          <Notice key={text} tone={safety === 'lost' ? 'bad' : 'warn'}>
-            {text}
-          </Notice>
-        ))}
-        {warnings.map((text) => (
-          <Notice key={text}>{text}</Notice>
-        ))}
-      </Stack>
-    </Section>
   );
 }
 

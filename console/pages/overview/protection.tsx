@@ -6,6 +6,7 @@ import { Link } from 'wouter';
 import { counted } from '../../../src/base/text/counted.ts';
 import { printDuration } from '../../../src/clients/terminal/print.ts';
 import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
+import type { Issue } from '../../../src/contracts/admin/issues.ts';
 import { linksOf } from '../../../src/contracts/admin/replication-status.ts';
 import { Ago } from '../../ui/data.tsx';
 import { Badge, type Tone } from '../../ui/state.tsx';
@@ -46,12 +47,13 @@ function Card({ title, icon: Icon, href, layer }: CardProps) {
 
 function describeVolumes(status: StoreStatus): Layer {
   const { volumes, nodes, copies, underReplicatedBlocks, safety } = status;
-  const inUse = volumes.filter(({ state }) => state !== 'drained' && state !== 'retired');
+  const inUse = volumes.filter(({ state, isLost }) => isLost || (state !== 'drained' && state !== 'retired'));
+  const lost = inUse.filter(({ isLost }) => isLost).length;
   const offline = inUse.filter(({ state }) => state === 'gone' || state === 'suspect').length;
   const down = nodes?.filter(({ state }) => state !== 'up').length ?? 0;
   const upOf = (away: number, all: number, noun: string) =>
     `${away === 0 ? '' : `${all - away} of `}${counted(all, noun)}`;
-  const volumesUp = upOf(offline, inUse.length, 'volume');
+  const volumesUp = upOf(offline + lost, inUse.length, 'volume');
   const size = nodes === undefined ? 'One server' : volumesUp;
   const layout = `${size}. New buckets get ${counted(copies, 'copy', 'copies')}.`;
   const facts = {
@@ -61,7 +63,22 @@ function describeVolumes(status: StoreStatus): Layer {
   if (safety === 'lost') return { ...facts, tone: 'bad', state: 'Data lost' };
   if (offline + down > 0) return { ...facts, tone: 'warn', state: 'Degraded' };
   if (underReplicatedBlocks > 0) return { ...facts, tone: 'warn', state: 'Repairing' };
+  if (safety === 'unknown') return { ...facts, tone: 'warn', state: 'Unknown' };
+  if (lost > 0 || (safety === 'degraded' && !isDegradedElsewhere(status)))
+    return { ...facts, tone: 'warn', state: 'Degraded' };
+  if (safety === 'exposed') return { ...facts, tone: 'warn', state: 'Exposed' };
+  if (problemsOf(status).some(isOfThisSite)) return { ...facts, tone: 'warn', state: 'Needs attention' };
   return { ...facts, tone: 'good', state: 'Healthy' };
+}
+
+const problemsOf = ({ issues }: StoreStatus) => issues.filter(({ severity }) => severity === 'problem');
+
+const isOfThisSite = ({ code }: Issue) => ['volume', 'node', 'catalog'].includes(code.split('.')[0] ?? '');
+
+/** Whether the card of the other sites or of the backups explains why the data is not fully protected. */
+function isDegradedElsewhere(status: StoreStatus): boolean {
+  const isTroubled = ({ tone }: Layer) => tone === 'warn' || tone === 'bad';
+  return !problemsOf(status).some(isOfThisSite) && [describeSites(status), describeBackups(status)].some(isTroubled);
 }
 
 function describeCatalogCopies({ catalogCopies = [] }: StoreStatus): string {

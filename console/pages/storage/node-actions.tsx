@@ -10,7 +10,7 @@ import type { NodeStatus } from '../../../src/contracts/admin/site-status.ts';
 import { callAdmin, streamAdmin, useAdmin } from '../../api/admin.ts';
 import { isDenied } from '../../api/request.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
-import type { Action } from '../../ui/actions.tsx';
+import { type Action, useParameter } from '../../ui/actions.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
@@ -55,12 +55,17 @@ type MoveProps = DialogProps & {
   readonly title?: string;
   readonly command: string;
   readonly change: Omit<InputOf<'estimateNodeChange'>, 'node'>;
-  readonly open: (signal: AbortSignal) => AsyncIterable<JobProgress>;
+  readonly open: (force: boolean, signal: AbortSignal) => AsyncIterable<JobProgress>;
   readonly children: ReactNode;
 };
 
 function MoveDialog({ node, job, label, title, command, change, open, onClose, children }: MoveProps) {
-  const estimate = useAdmin('estimateNodeChange', { ...change, node }, { enabled: change.by !== '' });
+  // With force, the estimate leaves it to the job to name the losses, which the dialog then asks to accept.
+  const estimate = useAdmin(
+    'estimateNodeChange',
+    { ...change, node, force: change.change !== 'forget' },
+    { enabled: change.by !== '' },
+  );
   // The job makes the same checks, so a user who may not ask for the estimate can still start it.
   const isEstimated = !isDenied(estimate.error) && change.by !== '';
   return (
@@ -70,7 +75,7 @@ function MoveDialog({ node, job, label, title, command, change, open, onClose, c
       command={command}
       confirmName={change.undo ? undefined : node}
       isDisabled={change.by === '' || (isEstimated && !estimate.isSuccess)}
-      run={() => job.start(open)}
+      run={({ force }) => job.start((signal) => open(force, signal))}
       onClose={onClose}
     >
       {children}
@@ -91,7 +96,7 @@ function Drain(props: DialogProps) {
       label="Drain"
       command={sh`copyset node drain ${node}`}
       change={{ change: 'drain' }}
-      open={(signal) => streamAdmin('drainNode', { node }, signal)}
+      open={(force, signal) => streamAdmin('drainNode', { node, force }, signal)}
     >
       <Text>
         All copies move to the other nodes, so that this one can be removed. It serves clients in the meantime.
@@ -109,7 +114,7 @@ function UndoDrain(props: DialogProps) {
       title={`Use node ${node} again`}
       command={sh`copyset node drain ${node} --undo`}
       change={{ change: 'drain', undo: true }}
-      open={(signal) => streamAdmin('drainNode', { node, undo: true }, signal)}
+      open={(_, signal) => streamAdmin('drainNode', { node, undo: true }, signal)}
     >
       <Text>The node stores copies again.</Text>
     </MoveDialog>
@@ -118,7 +123,8 @@ function UndoDrain(props: DialogProps) {
 
 function Replace(props: DialogProps) {
   const { node, store } = props;
-  const [by, setBy] = useInputState('');
+  const [linked] = useParameter('by');
+  const [by, setBy] = useInputState(linked === node ? node : '');
   const choices = (store.nodes ?? [])
     .filter(({ state }) => state === 'up')
     .map(({ name }) => ({ value: name, label: name === node ? `${name}, with new disks` : name }));
@@ -128,9 +134,13 @@ function Replace(props: DialogProps) {
       label="Replace"
       command={sh`copyset node replace ${node} ${by || 'NEW'}`}
       change={{ change: 'replace', by }}
-      open={(signal) => streamAdmin('replaceNode', { node, by }, signal)}
+      open={(force, signal) => streamAdmin('replaceNode', { node, by, force }, signal)}
     >
-      <Text>The copies of this node are moved or restored, and its disks are then removed from the site.</Text>
+      <Text>
+        {by === node
+          ? 'New disks at the paths of the missing ones get their copies. The other disks of the node stay in use.'
+          : 'The copies of this node are moved or restored, and its disks are then removed from the site.'}
+      </Text>
       <NativeSelect
         label="New node"
         description="The new node must have joined the site, and be running."
@@ -151,7 +161,7 @@ function Forget(props: DialogProps) {
       label="Forget"
       command={sh`copyset node forget ${node}`}
       change={{ change: 'forget' }}
-      open={(signal) => streamAdmin('forgetNode', { node }, signal)}
+      open={(_, signal) => streamAdmin('forgetNode', { node }, signal)}
     >
       <Text>The copies of this node are restored on the others, and it is then removed from the site.</Text>
     </MoveDialog>
@@ -160,8 +170,8 @@ function Forget(props: DialogProps) {
 
 function StartMaintenance({ node, onClose }: DialogProps) {
   const showResult = useShowResult();
-  const run = async () => {
-    const { summary, nodesForReads, nodesForWrites } = await callAdmin('setMaintenance', { node, isOn: true });
+  const run = async ({ force }: { readonly force: boolean }) => {
+    const { summary, nodesForReads, nodesForWrites } = await callAdmin('setMaintenance', { node, isOn: true, force });
     const isSpare = Math.min(nodesForReads, nodesForWrites) >= 0;
     const title = isSpare ? `You can stop node ${node} now` : `Node ${node} is in maintenance`;
     showResult({ title, body: <Text>While it is down: {summary}</Text> });

@@ -1,11 +1,12 @@
 /** A list of volumes with their state and fill, and the actions on each. */
 
-import { Stack, Text, TextInput } from '@mantine/core';
+import { Anchor, Stack, Text, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
+import { Link } from 'wouter';
 import { sh } from '../../../src/base/shell.ts';
 import { counted } from '../../../src/base/text/counted.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
-import type { JobProgress, StoreStatus, VolumeCondition, VolumeStatus } from '../../../src/contracts/admin/contract.ts';
+import type { StoreStatus, VolumeCondition, VolumeStatus } from '../../../src/contracts/admin/contract.ts';
 import { withVolumeNames } from '../../../src/contracts/admin/volume-names.ts';
 import { callAdmin, streamAdmin } from '../../api/admin.ts';
 import type { FollowedJob } from '../../api/jobs.ts';
@@ -16,6 +17,7 @@ import { Named } from '../../ui/named.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { Prose, sentence } from '../../ui/prose.tsx';
 import { Badge, Meter, type Tone } from '../../ui/state.tsx';
+import { newDisksOf } from '../overview/remedies.ts';
 
 export type StorageProps = { readonly store: StoreStatus; readonly job: FollowedJob };
 
@@ -44,12 +46,11 @@ export function Volumes({ volumes, showsPaths, ...props }: Props) {
   return (
     <ul className="volumes">
       {sorted.map((volume) => {
-        const { id, name, path, kind, blocks, state, isLost, reason } = volume;
+        const { id, name, path, kind, blocks, state, isLost, isUsageUnknown, reason } = volume;
         const details = [
           showsPaths && path,
           kind !== 'disk' && kind,
-          // A volume that is gone reports no blocks, but is not empty.
-          (state !== 'gone' || blocks > 0) && counted(blocks, 'block'),
+          !isUsageUnknown && counted(blocks, 'block'),
           !areEqual && `weight ${volume.weight}`,
         ];
         // A node's card says once what concerns all its disks.
@@ -90,8 +91,10 @@ function Fill({ volume: { name, usedBytes, freeBytes, state } }: { readonly volu
   );
 }
 
-const describeContents = ({ liveBytes, blocks }: VolumeStatus) =>
-  liveBytes === 0 ? counted(blocks, 'block') : `${printBytes(liveBytes)} in ${counted(blocks, 'block')}`;
+function describeContents({ liveBytes, blocks, isUsageUnknown }: VolumeStatus): string {
+  if (isUsageUnknown) return 'an unknown number of blocks';
+  return liveBytes === 0 ? counted(blocks, 'block') : `${printBytes(liveBytes)} in ${counted(blocks, 'block')}`;
+}
 
 /** The jobs that need nothing but the volume. `verb` is also the name of the command. */
 const simpleJobs = [
@@ -108,8 +111,8 @@ const simpleJobs = [
     operation: 'drainVolume',
     states: ['active', 'full', 'suspect'],
     explain: (volume: VolumeStatus) =>
-      `Up to ${describeContents(volume)} will move to the other volumes, so that this one can be removed. ` +
-      'It serves reads in the meantime.',
+      `The store moves ${describeContents(volume)} to the other volumes, so that this one can be removed. ` +
+      'The volume serves reads in the meantime.',
   },
   {
     verb: 'retire',
@@ -129,14 +132,6 @@ const simpleJobs = [
   },
 ] as const;
 
-/** A job is refused only after its dialog has closed, so its error must show the command to which `--force` applies. */
-async function* withRefusedCommand(reports: AsyncIterable<JobProgress>, command: string): AsyncGenerator<JobProgress> {
-  for await (const report of reports)
-    yield report.errorCode === 'precondition_failed'
-      ? { ...report, error: `${report.error} (command: \`${command}\`)` }
-      : report;
-}
-
 function actionsOn(volume: VolumeStatus, { store, job }: StorageProps): Action[] {
   const { id, name, state } = volume;
   const simple = simpleJobs.map(
@@ -151,10 +146,8 @@ function actionsOn(volume: VolumeStatus, { store, job }: StorageProps): Action[]
           label={label}
           command={sh`copyset volume ${verb} ${name}`}
           confirmName={verb === 'heal' ? undefined : name}
-          run={() =>
-            job.start((signal) =>
-              withRefusedCommand(streamAdmin(operation, { volume: id }, signal), sh`copyset volume ${verb} ${name}`),
-            )
+          run={({ force }) =>
+            job.start((signal) => streamAdmin(operation, { volume: id, ...(force && { force }) }, signal))
           }
           onClose={onClose}
         >
@@ -223,10 +216,8 @@ function ReplaceDialog({ volume, store, job, onClose }: ReplaceProps) {
       command={command}
       confirmName={isElsewhere ? undefined : name}
       isDisabled={isElsewhere}
-      run={() =>
-        job.start((signal) =>
-          withRefusedCommand(streamAdmin('replaceVolume', { volume: id, ...(path && { path }) }, signal), command),
-        )
+      run={({ force }) =>
+        job.start((signal) => streamAdmin('replaceVolume', { volume: id, force, ...(path && { path }) }, signal))
       }
       onClose={onClose}
     >
@@ -247,6 +238,11 @@ function ReplaceDialog({ volume, store, job, onClose }: ReplaceProps) {
       {isElsewhere && (
         <Notice tone="warn">
           This disk is in node {node}. Open the console of that node, or run the command there.
+          {node !== undefined && path === '' && volume.state !== 'active' && (
+            <Anchor component={Link} href={newDisksOf(node).href} c="inherit" underline="always" display="block">
+              {newDisksOf(node).label}
+            </Anchor>
+          )}
         </Notice>
       )}
     </ActionDialog>

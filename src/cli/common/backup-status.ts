@@ -30,7 +30,7 @@ export function describeNeeds({ neededKeys }: BackupStatus): string {
 }
 
 export const snapshotColumns: readonly Column<SnapshotStatus>[] = [
-  { head: 'SNAPSHOT', cell: ({ id }) => id.slice(0, 8) },
+  { head: 'SNAPSHOT', cell: ({ id, isDamaged }) => id.slice(0, 8) + (isDamaged ? ' (damaged)' : '') },
   { head: 'TIME', cell: ({ atMs }) => new Date(atMs).toISOString().replace(/\.\d+/, '') },
   { head: 'VERSIONS', cell: ({ versions }) => printCount(versions), right: true },
   { head: 'SIZE', cell: ({ bytes, scope }) => (scope === 'store' ? printBytes(bytes) : 'no data'), right: true },

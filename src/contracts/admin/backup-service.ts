@@ -1,6 +1,7 @@
 /** The part of the admin API about backups. The guarantees of contract.ts apply, but a restore must be called again. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { JobProgress } from '../../base/jobs/job-progress.ts';
+import { counted } from '../../base/text/counted.ts';
 
 /** Where backups are, and the key that decrypts them. The defaults are in the server's configuration. */
 export type BackupLocation = { readonly url?: string | undefined; readonly secret?: string | undefined };
@@ -32,6 +33,8 @@ export type SnapshotStatus = {
   readonly addedBytes: number;
   /** The versions that the store could not read, so that the snapshot lacks their data. */
   readonly unreadable: number;
+  /** Whether a check or a restore by this store has found damage, and no full check has passed since. */
+  readonly isDamaged?: boolean | undefined;
   /** The keys that its encrypted objects need; see `isMasterKey`. */
   readonly neededKeys?: readonly string[] | undefined;
   /** The buckets that the store has left out. */
@@ -112,6 +115,11 @@ export type RestoreRequest = BackupLocation &
     readonly into?: string | undefined;
   };
 
+/** Says what a bucket lacks after an incomplete restore, such as `lacks 3 objects`. */
+export function describeMissing({ missingVersions }: { readonly missingVersions?: number | undefined }): string {
+  return `lacks ${missingVersions === undefined ? 'objects' : counted(missingVersions, 'object')}`;
+}
+
 /** Suggests a free name for a bucket that is restored beside its original. */
 export function nameForRestore(bucket: string, taken: readonly string[]): string {
   const base = `${bucket.slice(0, 48).replace(/\.$/, '')}-restored`;
@@ -128,6 +136,8 @@ export type BackupService = {
     options?: CallOptions,
   ): AsyncIterable<BackupProgress>;
   listBackups(input: BackupLocation, options?: CallOptions): Promise<SnapshotList>;
+  /** Returns the names of the buckets in a snapshot of the configured repository. */
+  listSnapshotBuckets(input: { readonly snapshot: string }, options?: CallOptions): Promise<readonly string[]>;
   /** Checks a snapshot, and reads `percent` of its data. A check of the newest snapshot counts as a drill. */
   verifyBackup(
     input: SnapshotChoice & { readonly percent?: number },

@@ -244,6 +244,8 @@ export type BucketStatus = {
   readonly encryption?: 'sse-s3' | 'sse-kms' | undefined;
   /** Undefined unless the bucket began as a fork. */
   readonly fork?: ForkStatus | undefined;
+  /** Set if a restore has left objects out, until an operator accepts that. Their number may be unknown. */
+  readonly incompleteRestore?: { readonly snapshot: string; readonly missingVersions?: number | undefined } | undefined;
 };
 
 export type ColdPlacement = Pick<BucketStatus, 'placement' | 'copies' | 'erasure'> & {
@@ -300,7 +302,12 @@ export type BucketService = HubService & {
   ): Promise<readonly BucketStatus[]>;
   /** Changes the given settings for later writes. A lower write quorum needs `force`. */
   setBucket(
-    input: BucketSettings & { readonly bucket: string; readonly force?: boolean },
+    input: BucketSettings & {
+      readonly bucket: string;
+      readonly force?: boolean;
+      /** Removes the mark of an incomplete restore. */
+      readonly acceptMissing?: boolean;
+    },
     options?: CallOptions,
   ): Promise<BucketStatus>;
   /**

@@ -370,6 +370,11 @@ export const issueCodes = {
       after: '1h',
     },
   ),
+  'backup.restore_incomplete': warning(
+    'A restore has left objects out of a bucket.',
+    'Restore them from another snapshot. Then delete the bucket, or run `copyset bucket set --accept-missing`.',
+    { per: ['bucket'], see: 'back-up.md' },
+  ),
 
   'site.unreachable': problem(
     'Another site does not answer.',

@@ -199,7 +199,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   setBucket: {
     ...change,
     summary: 'Change the settings of a bucket',
-    input: { bucket, ...bucketSettings, force: flag },
+    input: { bucket, ...bucketSettings, force: flag, acceptMissing: flag },
   },
   placeBucket: {
     ...job,
@@ -326,6 +326,13 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     needsAdministrator: ['url', 'secret'],
   },
   listBackups: { ...read, summary: 'List the snapshots', input: backupLocation, needsAdministrator: ['url'] },
+  listSnapshotBuckets: {
+    ...read,
+    summary: 'List the buckets that can be restored from a snapshot',
+    input: { snapshot: text },
+    // It reads all records of the snapshot, so only those who may restore can cause that load.
+    needsAdministrator: true,
+  },
   verifyBackup: {
     ...job,
     summary: 'Check that a snapshot can be restored',

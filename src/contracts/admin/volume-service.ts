@@ -29,6 +29,8 @@ export type VolumeStatus = {
   readonly reason?: string | undefined;
   /** True if the volume is offline, and the store waits for it until an operator gives it up. */
   readonly isAwaited?: boolean | undefined;
+  /** True if the volume has not answered. Its sizes are then 0, and `blocks` may be too low. */
+  readonly isUsageUnknown?: boolean | undefined;
   readonly blocks: number;
   readonly liveBytes: number;
   readonly usedBytes: number;

@@ -19,6 +19,12 @@ export type ObjectListing = {
 
 const objectsPerPage = 1_000;
 
+export async function savedBucketNames(repository: Repository, snapshot: Snapshot, options: CallOptions) {
+  using records = new Records(repository);
+  await records.load(snapshot, options);
+  return (await chooseBuckets(records, options)).map(({ name }) => name);
+}
+
 export async function listSavedBuckets(repository: Repository, snapshot: Snapshot, options: CallOptions) {
   using records = new Records(repository);
   await records.load(snapshot, options);

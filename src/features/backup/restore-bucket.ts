@@ -28,6 +28,7 @@ import {
   bucketCodec,
   bucketKey,
   classOf,
+  type IncompleteRestore,
   lastingIdOf,
   settingsUnder,
 } from '../../store/catalog/records/bucket.ts';
@@ -155,12 +156,17 @@ export async function openBucket(
   return open('created');
 }
 
-type Closing = { readonly saved: BucketRecord; readonly restored: BucketRecord; readonly isDamaged: boolean };
+type Closing = {
+  readonly saved: BucketRecord;
+  readonly restored: BucketRecord;
+  readonly isDamaged: boolean;
+  readonly incomplete: IncompleteRestore | undefined;
+};
 
 /** Sets the quota, and lets clients write. A fork that lacks objects becomes an ordinary bucket. */
 export async function closeBucket(
   { kv, stamps }: ObjectContext,
-  { saved, restored, isDamaged }: Closing,
+  { saved, restored, isDamaged, incomplete }: Closing,
   options: CallOptions,
 ): Promise<void> {
   const { id, name } = restored;
@@ -172,6 +178,7 @@ export async function closeBucket(
     ...bucket,
     fork: isDamaged ? undefined : bucket.fork,
     restore: undefined,
+    incompleteRestore: incomplete ?? bucket.incompleteRestore,
   });
   await changeBucket(kv, name, close, call);
 }

@@ -5,6 +5,7 @@ import {
   bucketCodec,
   bucketRange,
   classOf,
+  type IncompleteRestore,
   isPartialFork,
 } from '../../store/catalog/records/bucket.ts';
 import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
@@ -91,15 +92,19 @@ export async function restoreObjects(
     const opened = await openBucket(context, { ...task, addBucket: options.addBucket }, call);
     const pair = { saved, restored: opened.bucket.record };
     pairs.push(pair);
+    // The first object can take long, and the caller waits to learn that the request was accepted.
+    options.onProgress?.({ ...restore.progress });
     const versions = () => savedVersions(records, saved, options);
     if (opened.state === 'finished') {
       await restore.checkAll(opened, versions());
       continue;
     }
-    const damagedBefore = restore.damage.count;
+    const [damagedBefore, heldBackBefore] = [restore.damage.count, restore.heldBack.count];
     await restore.addAll(opened, versions);
     await context.kv.requireSameIncarnation(call);
-    await closeBucket(context, { ...pair, isDamaged: restore.damage.count > damagedBefore }, call);
+    const damaged = restore.damage.count - damagedBefore;
+    const incomplete = markOf(saved, snapshot, damaged + restore.heldBack.count - heldBackBefore);
+    await closeBucket(context, { ...pair, isDamaged: damaged > 0, incomplete }, call);
   }
   await records.requireAll(call);
   const unfinished = buckets.filter((saved) => saved.restore !== undefined).map(({ name }) => name);
@@ -114,6 +119,12 @@ export async function restoreObjects(
     lostSettings: describeLostSettings(pairs),
     missingKeys: keys.missing.size === 0 ? undefined : keys.describeMissing(),
   };
+}
+
+/** Returns undefined if the restore of a bucket has left nothing out. */
+function markOf(saved: BucketRecord, { id }: Snapshot, missingVersions: number): IncompleteRestore | undefined {
+  if ((saved.restore ?? saved.incompleteRestore) !== undefined) return { snapshot: id };
+  return missingVersions === 0 ? undefined : { snapshot: id, missingVersions };
 }
 
 /** Returns all buckets of the snapshot, or the named one. A fork that was being filled or removed does not count. */

@@ -24,6 +24,7 @@ import { scrub } from '../maintenance/scrubber.ts';
 import type { Holdings } from '../replica/core/may-fail.ts';
 import { summarizeHoldings } from '../replica/holdings.ts';
 import type { SurvivalQuestion } from '../replica/survival.ts';
+import { nameOfVolume } from '../replica/volume-names.ts';
 import { fullPostgres } from '../startup/catalog/shared-catalog.ts';
 import { requireIntact } from '../startup/catalog/verify-catalog.ts';
 import type { Storage } from '../startup/storage.ts';
@@ -107,7 +108,11 @@ export function createAdminService(deps: ServiceDependencies) {
     ...encryptionService(deps),
     healVolume: ({ volume }, options) =>
       follow(
-        { kind: 'scrub', unit: 'bytes', ...(volume === undefined ? {} : { volume }) },
+        {
+          kind: 'scrub',
+          unit: 'bytes',
+          ...(volume === undefined ? {} : { volume, volumeName: nameOfVolume(storage.registry, volume) }),
+        },
         (job) => scrubAndRepair(deps, { volume }, job),
         options,
       ),

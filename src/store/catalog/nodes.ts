@@ -114,7 +114,7 @@ export async function setMaintenance(kv: Kv, name: string, isOn: boolean, option
  * exactly that value. So a refusal never clears an accepted flag, and the next command settles what a crash has left.
  * The commits take no signal, because one that was aborted could still set the flag after the cleanup.
  */
-export async function tryMaintenance<Outcome extends { readonly refusal: string | undefined }>(
+export async function tryMaintenance<Outcome extends { readonly refusal: unknown }>(
   { kv, random }: { readonly kv: Kv; readonly random: Random },
   name: string,
   check: () => Promise<Outcome>,

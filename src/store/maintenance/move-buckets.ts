@@ -10,6 +10,7 @@ import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { allMoves, type MoveRecord, moveCodec, movesIn, readFirstMoves } from '../catalog/records/move.ts';
 import { firstRecord, restWhileEmpty, type Stored } from '../catalog/stored.ts';
 import { type MoveProgress, type MoveResult, moveObjects } from '../object/move-objects.ts';
+import { nameOfVolume } from '../replica/volume-names.ts';
 import type { Storage } from '../startup/storage.ts';
 import { whyMoveMustWait } from './move-gate.ts';
 import { throttleOf } from './move-throttle.ts';
@@ -157,7 +158,7 @@ function progressOf(storage: Storage, job: JobControl): Required<MoveProgress> {
 }
 
 function noSpace({ registry }: Storage, full: ReadonlySet<VolumeId>, leftBytes: number): CopysetError {
-  const places = [...full].map((id) => `${id} at ${registry.get(id)?.entry.path}`).join(', ');
+  const places = [...full].map((id) => `${nameOfVolume(registry, id)} at ${registry.get(id)?.entry.path}`).join(', ');
   const gibibytes = Math.ceil((10 * leftBytes) / 2 ** 30) / 10;
   return new CopysetError(
     'disk.full',

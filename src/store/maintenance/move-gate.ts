@@ -4,6 +4,7 @@ import { memoize } from '../../base/collections/memoize.ts';
 import type { VolumeId } from '../../contracts/storage/ids.ts';
 import { kindOf } from '../catalog/records/volume-entry.ts';
 import type { ClassLayout } from '../layout/layout.ts';
+import { nameOfVolume } from '../replica/volume-names.ts';
 import type { VolumeRegistry } from '../replica/volume-registry.ts';
 import type { Storage } from '../startup/storage.ts';
 
@@ -29,11 +30,12 @@ export async function whyMoveMustWait(
 ): Promise<string | undefined> {
   const layout = await layouts.current(classId, options);
   const offline = volumesOf(layout).find((id) => !registry.isAvailable(id));
-  if (offline !== undefined) return `volume ${offline}, which is offline`;
+  if (offline !== undefined) return `volume ${nameOfVolume(registry, offline)}, which is offline`;
   if (withHoles(layout).length > 0) return `another volume, because each block needs ${layout.copies}`;
   const unmet = unmetTerm(registry, layout);
   if (unmet !== undefined) return `another volume of the kind ${unmet.kind}`;
   const needed = [...full].filter((id) => volumesOf(layout).includes(id));
   using claim = await spaceGuard.claim(needed, { bytes: 0, isRepair: false }, options);
-  return claim.refused.length === 0 ? undefined : `space on volume ${claim.refused[0]}`;
+  const [refused] = claim.refused;
+  return refused && `space on volume ${nameOfVolume(registry, refused)}`;
 }

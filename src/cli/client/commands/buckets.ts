@@ -4,6 +4,7 @@ import { counted } from '../../../base/text/counted.ts';
 import { type Command, exitCodes } from '../../../clients/terminal/command.ts';
 import { describeFork } from '../../../clients/terminal/describe-fork.ts';
 import { type Column, type Output, printBytes, printCount } from '../../../clients/terminal/print.ts';
+import { describeMissing } from '../../../contracts/admin/backup-service.ts';
 import type {
   BucketService,
   BucketSettings,
@@ -59,6 +60,7 @@ const optionalColumns: readonly Column<BucketStatus>[] = [
   { head: 'HOME', cell: ({ sites = [] }) => sites[0] ?? '' },
   { head: 'REPLICATED TO', cell: ({ sites = [] }) => sites.slice(1).join(', ') },
   { head: 'ORIGIN', cell: describeOrigin },
+  { head: 'RESTORE', cell: ({ incompleteRestore }) => (incompleteRestore ? describeMissing(incompleteRestore) : '') },
 ];
 
 function ordinaryBytesOf({ usedBytes = 0, cold }: BucketStatus): number | undefined {
@@ -139,13 +141,14 @@ const bucketSet = defineCommand({
   name: 'bucket set',
   text: 'change the write quorum, the block size or the ETags of future writes; `bucket placement` changes the copies',
   arguments: [{ name: 'bucket', text: 'name of the bucket' }],
-  options: ['writeQuorum', 'bucketBlockBytes', 'md5Etags', 'force', 'dir', 'json'],
+  options: ['writeQuorum', 'bucketBlockBytes', 'md5Etags', 'acceptMissing', 'force', 'dir', 'json'],
   run: async (call, { connect, output }) => {
     const settings = settingsOf(call.options);
-    if (Object.keys(settings).length === 0)
+    const { dir, force, acceptMissing } = call.options;
+    if (Object.keys(settings).length === 0 && !acceptMissing)
       throw new CopysetError('request.invalid', 'nothing to change: use --write-quorum, --block-bytes or --md5-etags');
-    const { dir, force } = call.options;
-    const input = { bucket: parseBucket(call.args[0] ?? ''), ...settings, ...(force && { force }) };
+    const flags = { ...(force && { force }), ...(acceptMissing && { acceptMissing }) };
+    const input = { bucket: parseBucket(call.args[0] ?? ''), ...settings, ...flags };
     printBuckets(output, [await connect(dir).setBucket(input)]);
     return exitCodes.ok;
   },

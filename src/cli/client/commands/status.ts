@@ -66,7 +66,11 @@ export const volumeColumns: readonly Column<VolumeStatus>[] = [
   { head: 'VOLUME', cell: ({ name }) => name },
   { head: 'STATE', cell: ({ state, isLost }) => (isLost ? 'lost' : state) },
   { head: 'KIND', cell: ({ kind }) => kind },
-  { head: 'BLOCKS', cell: ({ blocks }) => printCount(blocks), right: true },
+  {
+    head: 'BLOCKS',
+    cell: ({ blocks, isUsageUnknown }) => (isUsageUnknown && blocks === 0 ? 'unknown' : printCount(blocks)),
+    right: true,
+  },
   { head: 'LIVE', cell: ({ liveBytes }) => printBytes(liveBytes), right: true },
   { head: 'USED', cell: ({ usedBytes }) => printBytes(usedBytes), right: true },
   { head: 'FREE', cell: ({ freeBytes }) => printBytes(freeBytes), right: true },

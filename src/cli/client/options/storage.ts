@@ -104,6 +104,7 @@ export const storageOptions = {
       oneOf('on', 'off'),
       'whether large objects get an MD5 ETag and a default checksum; `off` is faster, but some clients need `on`',
     ),
+    acceptMissing: option(switchValue, false, 'end the warning that a restore has left objects out of the bucket'),
     cold: option(
       switchValue,
       false,

@@ -12,8 +12,10 @@ import type { JobRunner } from '../../../base/jobs/runner.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { BackupLocation, BackupProgress, BackupService } from '../../../contracts/admin/backup-service.ts';
 import type { JobKind, JobProgress } from '../../../contracts/admin/contract.ts';
+import { savedBucketNames } from '../contents.ts';
 import { type BackupJob, type StartedJob, startJob, throwWithAdvice } from './backup-job.ts';
 import { checkRepository } from './check-repository.ts';
+import { withMarks } from './damaged-snapshots.ts';
 import type { BackupDependencies } from './dependencies.ts';
 import { backUp, drill, pruneBackups } from './operations.ts';
 import type { Location } from './repositories.ts';
@@ -21,7 +23,7 @@ import { restore } from './restore.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
 import { type BackupReport, changeRun, readRun, reportBackups } from './runs.ts';
 import { drillDueMs, isBackupDue, isPruningDue, withoutFutureDates } from './schedule.ts';
-import { listSnapshots } from './snapshots.ts';
+import { chooseSnapshot, listSnapshots } from './snapshots.ts';
 
 /** A scheduled drill reads this percentage of the data, and chooses a different part each time. */
 const drillPercent = 5;
@@ -66,7 +68,13 @@ export class Backups {
       createBackup: ({ newRepository = false, ...given }, options) =>
         this.#follow({ kind: 'backup' }, backUp, { ...this.#locate(given), newRepository }, options),
       listBackups: async (given, options = {}) =>
-        deps.repositories.read(this.#locate(given), (repository) => listSnapshots(repository, { ...options, kv })),
+        deps.repositories.read(this.#locate(given), async (repository) =>
+          withMarks(deps, await listSnapshots(repository, { ...options, kv }), options),
+        ),
+      listSnapshotBuckets: async (choice, options = {}) =>
+        deps.repositories.read(this.#locate({}), async (repository) =>
+          savedBucketNames(repository, (await chooseSnapshot(repository, choice, options)).snapshot, options),
+        ),
       verifyBackup: ({ percent = 100, ...choice }, options) =>
         this.#follow({ kind: 'drill' }, drill, { ...this.#locate({}), ...choice, percent }, options),
       pruneBackups: ({ dryRun = false, force = false, ...given }, options: FollowOptions = {}) => {

@@ -15,6 +15,7 @@ import { drillPositionCodec, noteDamage } from '../verify.ts';
 import type { Source } from '../write-access.ts';
 import { type BackupJob, messageOf, progressOf, reportDamage } from './backup-job.ts';
 import { checkRepository } from './check-repository.ts';
+import { markSnapshot } from './damaged-snapshots.ts';
 import { type BackupDependencies, retentionOf } from './dependencies.ts';
 import type { Location } from './repositories.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
@@ -147,6 +148,8 @@ export async function drill(deps: BackupDependencies, request: Drill, job: Backu
     const chosen = await chooseSnapshot(repository, last ? { snapshot: last } : request, { signal: job.signal, kv });
     const record = await readRepositoryRecord(repository, kv, job);
     isRecorded ||= chosen.snapshot.id === record?.snapshot;
+    const mark = (isDamaged: boolean) =>
+      markSnapshot(deps, { url: request.url, snapshot: chosen.snapshot.id, isDamaged }, job);
     try {
       // A check of everything promises that it has read all packs of this very snapshot.
       const isSample = isRecorded && request.percent < 100;
@@ -155,8 +158,11 @@ export async function drill(deps: BackupDependencies, request: Drill, job: Backu
         : undefined;
       const check = { ...chosen, percent: request.percent, round, position, keys: deps.context.keys ?? {} };
       found = await checkSnapshot(repository, check, job);
+      // A later backup can heal a snapshot, but a sample does not show that.
+      if (found.damagedVersions > 0 || request.percent === 100) await mark(found.damagedVersions > 0);
       failIfUnrestorable(found);
     } catch (error) {
+      if (isCopysetError(error, 'format.damaged') && found === undefined) await mark(true);
       // The next backup then stores again what is damaged. A store that has made no backups there writes nothing.
       if (isCopysetError(error, 'format.damaged') && record !== undefined)
         await noteDamage(repository, await sourceOf(deps, job), found?.damagedFiles ?? [], job);

@@ -13,6 +13,7 @@ import { type RestoreReport, restoreObjects } from '../restore-objects.ts';
 import { presentSnapshots, viewOfStore } from '../series.ts';
 import { describeSnapshot, type Snapshot, shortId } from '../snapshot.ts';
 import { type BackupJob, progressOf, reportDamage } from './backup-job.ts';
+import { markSnapshot } from './damaged-snapshots.ts';
 import type { BackupDependencies } from './dependencies.ts';
 import type { Location } from './repositories.ts';
 import { beginRestore, checkDestination, finishRestore, readUnfinishedRestore } from './restore-store.ts';
@@ -34,9 +35,13 @@ export function restore(deps: BackupDependencies, request: RestoreRequest & Loca
       await beginRestore(deps, { repository, snapshot }, job);
     }
     const options = { bucket, prefix, into, addBucket: deps.addBucket, ...progressOf(job) };
-    const report = await restoreObjects(repository, snapshot, deps.context, options).catch((error: unknown) =>
-      mentionOtherSeries(repository, snapshot, error, job),
-    );
+    const markDamaged = () => markSnapshot(deps, { url: request.url, snapshot: snapshot.id, isDamaged: true }, job);
+    const report = await restoreObjects(repository, snapshot, deps.context, options).catch(async (error: unknown) => {
+      if (isCopysetError(error, 'format.damaged')) await markDamaged();
+      return mentionOtherSeries(repository, snapshot, error, job);
+    });
+    // What the store could not read for the backup is no damage of the snapshot.
+    if (report.damagedVersions > snapshot.unreadable) await markDamaged();
     reportDamage(job, [...report.damage, ...report.heldBack]);
     const lostKeys = isWholeStore ? await finishRestore(deps, { repository, snapshot }, job) : 0;
     const present = report.unchanged === 0 ? '' : ` The store already had ${counted(report.unchanged, 'other')}.`;

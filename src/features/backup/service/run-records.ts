@@ -44,6 +44,8 @@ const runFields = {
    * Only in the record of backups: the newest series that are not the store's, with the dates of their last snapshots.
    */
   otherSeries: optional(14, listField(recordField(defineRecord('series', 1, seriesFields)))),
+  /** Only in the record of drills: the snapshots in which a check or a restore has found damage, oldest first. */
+  damagedSnapshots: optional(15, listField(textField)),
 };
 
 export type RunKind = 'backup' | 'drill' | 'prune';

@@ -2,11 +2,13 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { throwIfBug } from '../../../base/errors.ts';
+import { sh } from '../../../base/shell.ts';
 import { counted } from '../../../base/text/counted.ts';
 import { dayMs } from '../../../base/units.ts';
 import {
   type BackupStatus,
   describeKeys,
+  describeMissing,
   isMasterKey,
   type RunStatus,
 } from '../../../contracts/admin/backup-service.ts';
@@ -81,6 +83,7 @@ export async function reportBackups(deps: Dependencies, options: CallOptions): P
   const { backupUrl, backupSchedule, drillSchedule } = deps.settings;
   const url = backupUrl ?? backup?.url;
   const issues = restore === undefined ? await unfinishedBuckets(deps, options) : [unfinishedRestore(restore.url)];
+  issues.push(...(await incompleteBuckets(deps, options)));
   if (url === undefined) return { backups: undefined, issues };
   const nowMs = deps.context.stamps.nowMs();
   const empty: BackupRun = { url, sinceMs: nowMs };
@@ -195,6 +198,17 @@ async function unfinishedBuckets({ context }: Dependencies, options: CallOptions
   });
 }
 
+async function incompleteBuckets({ context }: Dependencies, options: CallOptions): Promise<Issue[]> {
+  return (await context.buckets.where(isIncomplete, options)).flatMap(({ name, incompleteRestore: mark }) => {
+    if (mark === undefined) return [];
+    const describe = (offer: Offer) =>
+      `The restore of bucket ${name} from snapshot ${shortId(mark.snapshot)} was incomplete, so the bucket ` +
+      `${describeMissing(mark)}. Another snapshot may have what is missing. To keep the bucket as it is, run ` +
+      `${offer(sh`copyset bucket set ${name} --accept-missing`)}.`;
+    return issue('backup.restore_incomplete', { buckets: [name] }, describe);
+  });
+}
+
 function problemsOf({ backup, drill }: BackupStatus, lastBackup: BackupRun, lastDrill: BackupRun): Issue[] {
   const { examples = '', partialBuckets } = lastBackup;
   const lacking = issue(
@@ -242,6 +256,10 @@ function troubleOf(
     return `The last ${kind} failed: ${error.replace(/\.$/, '')}.${repair}${retry}`;
   };
   return [issue(kind === 'backup' ? 'backup.failed' : 'backup.drill_failed', {}, describe)];
+}
+
+function isIncomplete({ incompleteRestore, restore }: BucketRecord): boolean {
+  return incompleteRestore !== undefined && restore === undefined;
 }
 
 function isBeingRestored({ restore }: BucketRecord): boolean {

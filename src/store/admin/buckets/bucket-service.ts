@@ -7,7 +7,7 @@ import { CopysetError, isCopysetError, needsForce } from '../../../base/errors.t
 import type { BucketService, BucketStatus } from '../../../contracts/admin/contract.ts';
 import { type Declaration, noNamespaces } from '../../../contracts/hub/namespaces.ts';
 import { codeOfClass, isCodedClass, printCode } from '../../../contracts/storage/erasure-code.ts';
-import { findBucket } from '../../catalog/buckets.ts';
+import { changeBucket as changeRecord, findBucket } from '../../catalog/buckets.ts';
 import { expiringAfter } from '../../catalog/lifecycle/rules.ts';
 import { type BucketRecord, classOf } from '../../catalog/records/bucket.ts';
 import { isReplicated, sitesOf } from '../../catalog/replicated.ts';
@@ -56,7 +56,8 @@ export function bucketService(
     const sites = isReplicated(bucket) ? sitesOf(bucket.sites) : undefined;
     const settings = { ...(await describePlacement(bucket, options)), writeQuorum, blockBytes, md5Etags, cold };
     const protection = { objectLock: bucket.objectLock, encryption: bucket.encryption?.kind };
-    return { name, createdAtMs, ...settings, ...size, sites, ...protection, fork: forkStatusOf(bucket) };
+    const origin = { fork: forkStatusOf(bucket), incompleteRestore: incompleteRestoreOf(bucket) };
+    return { name, createdAtMs, ...settings, ...size, sites, ...protection, ...origin };
   };
   const read = async (name: string, options?: CallOptions) =>
     statusOf((await findBucket(kv, name, options)).record, maxCountedVersions, options);
@@ -82,12 +83,13 @@ export function bucketService(
         return statusOf(bucket, isProbed ? maxCounted : undefined, options);
       });
     },
-    setBucket: async ({ bucket, force, ...set }, options) => {
+    setBucket: async ({ bucket, force, acceptMissing, ...set }, options) => {
       if (force !== true) refuseLowerQuorum((await findBucket(kv, bucket, options)).record, set.writeQuorum);
       const change = { options: withoutUndefined(set) };
       // Only `md5Etags` is replicated. An operator must be able to change the other options while a site is down.
       if (set.md5Etags === undefined) await changeBucket(storage.context, bucket, { ...options, change });
       else await store.changeBucket(bucket, change, options);
+      if (acceptMissing) await changeRecord(kv, bucket, (old) => ({ ...old, incompleteRestore: undefined }), options);
       return read(bucket, options);
     },
     placeBucket: (input, options = {}) => changePlacement(deps, input, options),
@@ -115,6 +117,10 @@ function forkStatusOf({ fork }: BucketRecord): BucketStatus['fork'] {
   if (fork === undefined) return undefined;
   const { id, bucket, prefix, atMs, isReadOnly = false } = fork;
   return { id, bucket, prefix, atMs, isReadOnly };
+}
+
+function incompleteRestoreOf({ incompleteRestore: mark }: BucketRecord): BucketStatus['incompleteRestore'] {
+  return mark && { snapshot: mark.snapshot, missingVersions: mark.missingVersions };
 }
 
 /** An invalid quorum is left to `changeBucket`, because --force would not help. */

@@ -22,6 +22,7 @@ import { locateMembers } from '../status/catalog-machines.ts';
 import { whyCatalogStops } from '../status/catalog-survival.ts';
 import { gatherReports, silentNodes, withOwnReport } from '../status/node-reports.ts';
 import { refuseWeakening } from '../status/survival.ts';
+import { errorOf, type Refusal } from './refusals.ts';
 
 export type NodeChange = {
   /** `drain`, `replace` or `forget`. */
@@ -87,21 +88,24 @@ export function whyCatalogNeeds(
   node: string,
   database: CatalogDatabase | undefined,
   without: readonly string[],
-): string | undefined {
+): Required<Refusal> | undefined {
   const mayBeThere = ({ nodes, isMachineUnknown }: CatalogMember) => isMachineUnknown || nodes.includes(node);
   const hasMember = database?.members.some((member) => member.state === 'up' && mayBeThere(member)) === true;
   const reason = hasMember ? whyCatalogStops(database, without) : undefined;
   if (reason === undefined) return undefined;
   if (database?.managed !== undefined)
-    return (
-      `Node ${node} must keep running. ${reason} Wait until \`copyset status\` shows at least three members of etcd, ` +
-      'all up and none in maintenance. To stop the site anyway, add --force.'
-    );
-  return (
-    `The machine of node ${node} must keep running. ${reason} Bring back or add other servers of the database, and ` +
-    'name them in the option catalog of every node. If you stop only Copyset there, or know that the database ' +
-    'continues, add --force.'
-  );
+    return {
+      losses: [`Node ${node} must keep running. ${reason}`],
+      advice:
+        'Wait until `copyset status` shows at least three members of etcd, all up and none in maintenance. To stop ' +
+        'the site anyway, add --force.',
+    };
+  return {
+    losses: [`The machine of node ${node} must keep running. ${reason}`],
+    advice:
+      'Bring back or add other servers of the database, and name them in the option catalog of every node. If you ' +
+      'stop only Copyset there, or know that the database continues, add --force.',
+  };
 }
 
 /** A node is drained or replaced so that its machine can be switched off. */
@@ -109,7 +113,7 @@ async function catalogRefusal(deps: ServiceDependencies, { node, by, undo, force
   if (force === true || undo === true || by === node || findNode(deps, node).record?.isLive !== true) return undefined;
   if (deps.voters !== undefined) {
     const need = await deps.voters.whyNeeded(node, call);
-    return need && `${need} To continue anyway, add --force.`;
+    return need === undefined ? undefined : { losses: [need], advice: 'To continue anyway, add --force.' };
   }
   const inMaintenance = clusterOf(deps).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
   return whyCatalogNeeds(node, await findDatabase(deps, call), [node, ...inMaintenance]);
@@ -140,7 +144,7 @@ export async function checkNodeChange(
   if (ofCatalog !== undefined) {
     // The refusal names everything that --force would accept.
     const losses = mayWeaken ? weakenedClasses(placed, { volumes, layouts: plan.layouts }, classes) : [];
-    throw refusal([...losses, ofCatalog].join(' '));
+    throw errorOf({ ...ofCatalog, losses: [...losses, ...ofCatalog.losses] });
   }
   if (change.undo !== true && disks.some(({ entry }) => entry.state === 'active')) {
     refuseTooFewForCodes(storage, { ...change, ids, classes }, placed);

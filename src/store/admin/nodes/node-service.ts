@@ -26,9 +26,8 @@ import type { ServiceDependencies } from '../service-dependencies.ts';
 import { listBackends } from '../status/site-status.ts';
 import { giveUpOwnDisks } from '../volumes/gone-disks.ts';
 import { refuseOnlyCopies } from '../volumes/only-copies.ts';
-import { despiteOutages } from '../volumes/outages.ts';
 import { operatorReason, register } from '../volumes/volume-service.ts';
-import { waitForAllMoves, waitUntilEmpty, waitUntilRestored } from '../volumes/wait-for-repair.ts';
+import { runChange, waitForAllMoves, waitUntilEmpty, waitUntilRestored } from '../volumes/wait-for-repair.ts';
 import {
   checkNodeChange,
   clusterOf,
@@ -40,6 +39,7 @@ import {
   refuseTooFewForCodes,
 } from './node-checks.ts';
 import { changeMaintenance, checkStop } from './node-stops.ts';
+import { errorOf } from './refusals.ts';
 
 /** A hard disk can receive about this much while it also serves clients. */
 const assumedPerSecond = { bytes: 50e6, blocks: 500 };
@@ -53,7 +53,7 @@ export function nodeService(deps: ServiceDependencies): NodeService {
   const follow = (kind: JobKind, change: NodeChange, options?: CallOptions) =>
     jobs.follow(
       jobs.start({ kind, ofNode: change.node, scope: scopeOf(deps, change), unit: 'blocks' }, (job) =>
-        despiteOutages(deps, job, () => changeNode(deps, change, job)),
+        runChange(deps, job, () => changeNode(deps, change, job)),
       ),
       options,
     );
@@ -182,11 +182,10 @@ async function useNewDisks(
   const missing = own().filter(({ entry }) => former.includes(entry.id));
   for (const { path } of missing.map(({ entry }) => entry)) {
     if (force || isInUse(path) || !(await isDiskUnmounted({ storage, directory, node }, path))) continue;
-    throw new CopysetError(
-      'precondition_failed',
-      `${path} on node ${node} is on the system disk, so its own disk is probably not mounted. Mount the old or the ` +
-        'new disk there. To give up the volume that was there anyway, add --force.',
-    );
+    throw errorOf({
+      losses: [`${path} on node ${node} is on the system disk, so its own disk is probably not mounted.`],
+      advice: 'Mount the old or the new disk there. To give up the volume that was there anyway, add --force.',
+    });
   }
   const findings: Finding[] = [];
   for (const old of missing) {

@@ -12,6 +12,7 @@ import { nodePlaces } from '../status/site-status.ts';
 import { currentQuestion, helpsToWait, siteSurvival } from '../status/survival.ts';
 import { checkFreeSpace } from '../volumes/volume-status.ts';
 import { clusterOf, findDatabase, findNode, whyCatalogNeeds } from './node-checks.ts';
+import { errorOf, textOf } from './refusals.ts';
 
 /** Asks every node and every volume, and returns what the site survives without the given nodes. */
 async function surveyWithout(deps: ServiceDependencies, without: readonly string[], call: CallOptions) {
@@ -85,7 +86,7 @@ async function beginMaintenance(deps: ServiceDependencies, stop: Stop, call: Cal
     if (outcome === undefined) continue;
     const { survival, refusal, rivals } = outcome;
     if (refusal === undefined) return survival;
-    if (rivals.length === 0 || attempt === maxAttempts) throw new CopysetError('precondition_failed', refusal);
+    if (rivals.length === 0 || attempt === maxAttempts) throw errorOf(refusal);
     const rank = 1 + rivals.filter(({ name }) => name < stop.node).length;
     await clock.sleep(rank * Math.max(minBackoffMs, clock.monotonicMs() - beganMs), call);
   }
@@ -107,7 +108,7 @@ async function checkMarked(deps: ServiceDependencies, { node, force }: Stop, cal
   const anyway = 'To stop it anyway, run `copyset node maintenance on` for the whole site.';
   return {
     rivals,
-    refusal: ofData === undefined ? ofCatalog : `${ofData} ${waitingAdvice} ${anyway}`,
+    refusal: ofData === undefined ? ofCatalog : { advice: `${ofData} ${waitingAdvice} ${anyway}` },
     survival: withCatalog(survival, { database, nodes: nodePlaces(deps.storage), without }),
   };
 }
@@ -130,5 +131,5 @@ export async function checkStop(deps: ServiceDependencies, call: CallOptions): P
   const { voters = 0, wantedVoters = 0 } = database?.managed ?? {};
   if (ofCatalog !== undefined && voters > 1 && wantedVoters > 2) return { waitFor: whyCatalogStops(database, without) };
   const lasting = 'Waiting does not help, because copies, nodes or space are missing. To stop it anyway, add --force.';
-  return { refusal: ofData === undefined ? ofCatalog : `${ofData} ${lasting}` };
+  return { refusal: ofData === undefined ? ofCatalog && textOf(ofCatalog) : `${ofData} ${lasting}` };
 }

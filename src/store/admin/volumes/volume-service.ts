@@ -38,17 +38,17 @@ import {
 } from '../../replica/change-volumes.ts';
 import type { Shrinking } from '../../replica/core/code-fit.ts';
 import { whyCodesDoNotFit } from '../../replica/core/code-fit.ts';
+import { nameOfVolume } from '../../replica/volume-names.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
 import type { Storage } from '../../startup/storage.ts';
 import { sharesDiskWith } from '../../startup/volumes/volumes.ts';
 import type { ServiceDependencies } from '../service-dependencies.ts';
 import { refuseWeakening } from '../status/survival.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
-import { despiteOutages } from './outages.ts';
 import { countDomains, movedWithout, refuseEndOfTrial, withDomains } from './trials.ts';
 import { volumeStatus, volumeStatuses } from './volume-status.ts';
 import { reweight } from './volume-weights.ts';
-import { waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
+import { runChange, waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
 
 export const operatorReason = 'asked for by an operator';
 const maxAdditions = 256;
@@ -59,7 +59,9 @@ export function volumeService(deps: ServiceDependencies): VolumeService {
   const additions = new BoundedMap<string, Semaphore>(maxAdditions);
   const follow = (kind: JobKind, volume: string, work: (job: JobControl) => Promise<void>, options?: CallOptions) =>
     jobs.follow(
-      jobs.start({ kind, volume, unit: 'blocks' }, (job) => despiteOutages(deps, job, () => work(job))),
+      jobs.start({ kind, volume, volumeName: nameOfVolume(deps.storage.registry, volume), unit: 'blocks' }, (job) =>
+        runChange(deps, job, () => work(job)),
+      ),
       options,
     );
   return {

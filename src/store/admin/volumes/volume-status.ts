@@ -4,7 +4,6 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import type { VolumeCondition, VolumeStatus } from '../../../contracts/admin/contract.ts';
-import { volumeNames } from '../../../contracts/admin/volume-names.ts';
 import { partitionCount } from '../../../contracts/storage/block-name.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { indexBytesPerBlock } from '../../../contracts/storage/memory-needs.ts';
@@ -13,6 +12,7 @@ import { kindOf } from '../../catalog/records/volume-entry.ts';
 import { type ClassLayout, copysetOfPartition } from '../../layout/layout.ts';
 import { isLost, type Outage, type VolumeMonitor } from '../../maintenance/volume-monitor.ts';
 import type { VolumeHealth } from '../../replica/core/volume-health.ts';
+import { namesOfVolumes } from '../../replica/volume-names.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
 import type { Storage } from '../../startup/storage.ts';
 import type { VolumeUsage } from '../../volume/volume.ts';
@@ -25,7 +25,7 @@ export function volumeStatuses(
   volumeMonitor: VolumeMonitor,
   volumes: readonly RegisteredVolume[],
 ): Promise<VolumeStatus[]> {
-  const names = namesOf(storage);
+  const names = namesOfVolumes(storage.registry);
   return Promise.all(volumes.map((registered) => volumeStatus(storage, volumeMonitor, registered, names)));
 }
 
@@ -33,7 +33,7 @@ export async function volumeStatus(
   storage: Storage,
   volumeMonitor: VolumeMonitor,
   registered: RegisteredVolume,
-  names = namesOf(storage),
+  names = namesOfVolumes(storage.registry),
 ): Promise<VolumeStatus> {
   using limit = deadline(storage.repair.clock, statusTimeoutMs, 'the state of a volume');
   const { entry } = registered;
@@ -63,6 +63,7 @@ export async function volumeStatus(
     ...(reason === undefined ? {} : { reason }),
     ...((outage?.hasLastCopies || outage?.lostAtMs === Number.POSITIVE_INFINITY) && { isAwaited: true }),
     ...usage,
+    ...(answer === undefined && { isUsageUnknown: true }),
     engineCopies: engineCopiesOf(entry.path),
   };
 }
@@ -83,16 +84,6 @@ export async function checkFreeSpace({ registry, repair, context }: Storage, opt
     if (usage !== undefined) registered.isFull = isFull(registered, usage, context.bucketDefaults.blockBytes);
   };
   await Promise.all(registry.all().flatMap((registered) => (registered.isOffline ? [] : check(registered))));
-}
-
-/** In a site, the name of a disk begins with its node, as in `node2/disk1`. */
-function namesOf({ registry }: Storage): ReadonlyMap<string, string> {
-  const byNode = Map.groupBy(registry.all(), ({ entry, node }) => (isUrl(entry.path) ? undefined : node));
-  const names = [...byNode].flatMap(([node, volumes]) => {
-    const short = volumeNames(volumes.map(({ entry }) => ({ ...entry, isInUse: entry.state === 'active' })));
-    return [...short].map(([id, name]) => [id, node === undefined ? name : `${node}/${name}`] as const);
-  });
-  return new Map(names);
 }
 
 /** Whether a partition is assigned to the volume or still being moved away from it. */

@@ -10,6 +10,7 @@ import type { JobProgress } from '../../../contracts/admin/contract.ts';
 import type { VolumeId } from '../../../contracts/storage/ids.ts';
 import { type ClassLayout, copysetOfPartition, printClass, type Slot, slotsOfPartition } from '../../layout/layout.ts';
 import { slotsNeeded } from '../../replica/core/spare.ts';
+import { nameOfVolume } from '../../replica/volume-names.ts';
 import type { RegisteredVolume } from '../../replica/volume-registry.ts';
 import type { ServiceDependencies } from '../service-dependencies.ts';
 import { combineRepairs, gatherReports, ownReport } from '../status/node-reports.ts';
@@ -48,6 +49,31 @@ export function followRepair(deps: ServiceDependencies, options?: CallOptions): 
   return deps.jobs.follow(deps.jobs.start({ kind: 'rebalance', unit: 'blocks' }, work), options);
 }
 
+/** For each job, the number of blocks that each node had repaired when the job last asked. */
+const repairedSoFar = new WeakMap<JobControl, Map<string, number>>();
+
+/** Adds the repairs since the last call to the job's progress. Returns the reports of all nodes. */
+async function countRepairs(deps: ServiceDependencies, job: JobControl) {
+  const repairedBy = repairedSoFar.getOrInsert(job, new Map());
+  const reports = new Map([...(await gatherReports(deps, job)), ['', ownReport(deps)]]);
+  for (const [node, { repairedBlocks = 0 }] of reports) {
+    const added = repairedBlocks - (repairedBy.get(node) ?? repairedBlocks);
+    if (added > 0) job.advance(added);
+    repairedBy.set(node, repairedBlocks);
+  }
+  return reports;
+}
+
+/** Runs a change of the volumes. The count begins first, because the repair can be over before the job waits for it. */
+export async function runChange(
+  deps: ServiceDependencies,
+  job: JobControl,
+  change: () => Promise<void>,
+): Promise<void> {
+  await countRepairs(deps, job);
+  await despiteOutages(deps, job, change);
+}
+
 async function waitForMoves(
   deps: ServiceDependencies,
   isAffected: MoveFilter,
@@ -55,23 +81,18 @@ async function waitForMoves(
   mayGiveUp: ReadonlySet<VolumeId> = new Set(),
 ): Promise<void> {
   const { layouts, repair } = deps.storage;
-  const repairedBy = new Map<string, number>();
   const reported = new Set<string>();
   deps.wakeRepair();
   for (;;) {
     const all = await despiteOutages(deps, job, () => layouts.loadAll(job));
     const moving = all.flatMap((layout) => holdersOfMoves(layout, isAffected));
-    const reports = new Map([...(await gatherReports(deps, job)), ['', ownReport(deps)]]);
-    for (const [node, { repairedBlocks = 0 }] of reports) {
-      job.advance(Math.max(0, repairedBlocks - (repairedBy.get(node) ?? repairedBlocks)));
-      repairedBy.set(node, repairedBlocks);
-    }
+    const reports = await countRepairs(deps, job);
     if (moving.length === 0) return job.expect(0);
     const holders = new Set(moving.flat());
     const short = [...reports.values()]
       .flatMap(({ shortages = [] }) => shortages)
       .find(({ volume }) => holders.has(volume));
-    job.waitFor(short && `space on volume ${short.volume}`);
+    job.waitFor(short && `space on volume ${nameOfVolume(deps.storage.registry, short.volume)}`);
     const offlineHolders = () => offlineVolumes(deps).filter(({ entry }) => holders.has(entry.id));
     const kept = await giveUpGoneDisks(
       deps,

@@ -42,6 +42,14 @@ const restoreFields = {
 
 export type BucketRestore = RecordOf<typeof restoreFields>;
 
+const incompleteRestoreFields = {
+  snapshot: required(1, textField),
+  /** The number of versions that were left out. It is absent if the saved bucket was itself incomplete. */
+  missingVersions: optional(2, uintField),
+};
+
+export type IncompleteRestore = RecordOf<typeof incompleteRestoreFields>;
+
 const forkFields = {
   /** A random id. It stays the same in all sites, and in a restore under any name. */
   id: required(1, idField<string>()),
@@ -160,6 +168,8 @@ const fields = {
   settingsCount: optional(21, uintField),
   /** The restore that has created this bucket, until it has ended. Meanwhile, clients cannot add versions. */
   restore: optional(22, recordField(defineRecord('restore of a bucket', 1, restoreFields))),
+  /** The restore that has left objects out, until an operator accepts that. */
+  incompleteRestore: optional(161, recordField(defineRecord('incomplete restore', 1, incompleteRestoreFields))),
   /** This field is set once an application has asked for a lock in the bucket. */
   lockTerm: optional(30, lockTermField),
   /** This field is set if the bucket has object lock, which cannot be turned off. */
@@ -319,6 +329,7 @@ const travel = {
   ruleTeams: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
   lockTerm: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
   isRootOnly: { replica: false, edge: false, setAside: false, restore: true, renamedRestore: true },
+  incompleteRestore: { replica: false, edge: false, setAside: false, restore: true, renamedRestore: true },
   isFromOption: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   sites: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   inheritedRoles: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
