@@ -26,7 +26,7 @@ export function Jobs(props: Props) {
   const { own, running } = props;
   const place = useRef<HTMLDivElement>(null);
   const newest = own.kept[0] && keyOfJob(own.kept[0].progress);
-  useDidUpdate(() => place.current?.scrollIntoView({ block: 'nearest' }), [newest]);
+  useDidUpdate(() => void place.current?.scrollIntoView({ block: 'nearest' }), [newest]);
   if (own.kept.length + running.length === 0) return null;
   const isAnyRunning = running.length > 0 || own.kept.some(isRunning);
   return (
