@@ -65,6 +65,11 @@ export function Placement({ status }: { readonly status: BucketStatus }) {
   );
 }
 
+/** The fields that the dialog replaces. */
+function layoutOf(placed: ColdPlacement | undefined): readonly unknown[] {
+  return [placed?.copies, placed?.erasure, placed?.placement];
+}
+
 function EditPlacement({
   bucket,
   current: status,
@@ -86,10 +91,7 @@ function EditPlacement({
   const flags = [isRemoved ? '' : redundancyFlag(redundancy), isCold ? '--cold' : ''];
   // For a conversion, the server names what is lost.
   const isFewer = !isRemoved && current.erasure === undefined && copies < current.copies;
-  const checkUnchanged = useUnchangedSetting(bucket, (each) => {
-    const placed = isCold ? each.cold : each;
-    return [placed?.copies, placed?.erasure, placed?.placement];
-  });
+  const checkUnchanged = useUnchangedSetting(bucket, (each) => layoutOf(isCold ? each.cold : each));
   const run = async ({ force }: { readonly force: boolean }) => {
     await checkUnchanged();
     await job.start((signal) => streamAdmin('placeBucket', { ...change, force }, signal));
