@@ -72,7 +72,9 @@ describe.skipIf(noBrowser)(`checkpoints in the console${needsBrowser}`, () => {
       page.on('request', (request) => asked.push(decodeURIComponent(request.url())));
       await page.goto(`/objects/runs?prefix=${folder}`);
       const count = (text: string) => asked.filter((url) => url.includes(text)).length;
-      const listsLater = () => page.clock.fastForward(20_000).then(() => count('list-type'));
+      await rowsOf(visit, 'Objects').first().waitFor();
+      // A longer jump would reach the time limits of the requests that are on their way.
+      const listsLater = () => page.clock.fastForward(6000).then(() => count('list-type'));
       await expect.poll(listsLater, { timeout: 30_000 }).toBeGreaterThan(4);
       expect([count('copyset-checkpoints'), await section.count()]).toEqual([searches, 0]);
     }
