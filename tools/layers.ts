@@ -369,7 +369,16 @@ export const modules: Readonly<Record<string, Module>> = {
     ],
   },
   'api/console': {
-    imports: ['store/kv', 'store/catalog', 'store/access', 'store/object', 'api/openid', 'api/s3', 'api/admin'],
+    imports: [
+      'clients/s3',
+      'store/kv',
+      'store/catalog',
+      'store/access',
+      'store/object',
+      'api/openid',
+      'api/s3',
+      'api/admin',
+    ],
     purpose: [
       'Serves the web console: its files, its sessions, and the requests that it makes for its users.',
       'The pages are a workspace beside `src/`.',

@@ -46,9 +46,6 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
     useCan('s3:PutObject', { bucket, key: `${folder}${searched}*` }),
   ].includes(true);
   const mayDelete = useCan('s3:DeleteObject', { bucket, key: `${folder}*` });
-  const mayRead = useCan('s3:GetObject', { bucket, key: `${folder}*` });
-  const listed = useListing({ bucket, prefix: folder, withDeleted: false }).data?.pages[0];
-  const hasContent = listed !== undefined && listed.folders.length + listed.objects.length > 0;
   const upload = (files: readonly ChosenFile[]) => void addUploads({ user, bucket, key: folder }, files);
   const about = folder === '' && status !== undefined && describeBucket(status, versioning.data?.Status !== undefined);
   const saving = useSaving(bucket, folder);
@@ -78,17 +75,7 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
               Delete folder
             </Button>
           )}
-          {folder !== '' && search === '' && mayRead && hasContent && (
-            <Button
-              component="a"
-              href={archiveUrl(bucket, folder)}
-              download
-              variant="default"
-              leftSection={<Download size={16} />}
-            >
-              Download folder
-            </Button>
-          )}
+          {folder !== '' && search === '' && <DownloadFolder {...{ bucket, folder }} />}
           {mayUpload && (
             <>
               <Button variant="default" leftSection={<FolderPlus size={16} />} onClick={() => setDialog('new')}>
@@ -113,6 +100,23 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
       {dialog === 'new' && <NewFolder {...{ bucket, folder }} onClose={() => setDialog(undefined)} />}
       {dialog === 'delete' && <DeleteFolder {...{ bucket, folder }} onClose={() => setDialog(undefined)} />}
     </Page>
+  );
+}
+
+function DownloadFolder({ bucket, folder }: Folder) {
+  const mayRead = useCan('s3:GetObject', { bucket, key: `${folder}*` });
+  const listed = useListing({ bucket, prefix: folder, withDeleted: false }).data?.pages[0];
+  if (!mayRead || listed === undefined || listed.folders.length + listed.objects.length === 0) return null;
+  return (
+    <Button
+      component="a"
+      href={archiveUrl(bucket, folder)}
+      download
+      variant="default"
+      leftSection={<Download size={16} />}
+    >
+      Download folder
+    </Button>
   );
 }
 

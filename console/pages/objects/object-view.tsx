@@ -30,10 +30,7 @@ export function ObjectView({ object }: { readonly object: ObjectRef }) {
   const query = useS3({ action: `s3:GetObject${suffix}`, bucket, key }, versionId, load, { everyMs: 5000 });
   const identity = query.data && identityOf(query.data);
   // The other parts of the page must not describe the object that this one has replaced.
-  const previous = usePrevious(identity);
-  useDidUpdate(() => {
-    if (previous !== undefined) void refresh();
-  }, [identity]);
+  useRefreshOnChange(identity);
   const onClose = () => setDialog(undefined);
   return (
     <Page
@@ -90,6 +87,14 @@ export function ObjectView({ object }: { readonly object: ObjectRef }) {
       {dialog === 'delete' && <DeleteObject object={object} onClose={onClose} />}
     </Page>
   );
+}
+
+/** The other parts of the page must not describe the object that this one has replaced. */
+function useRefreshOnChange(identity: string | null | undefined): void {
+  const previous = usePrevious(identity);
+  useDidUpdate(() => {
+    if (previous !== undefined) void refresh();
+  }, [identity]);
 }
 
 /** The same content may be written again, so the ETag does not suffice. */

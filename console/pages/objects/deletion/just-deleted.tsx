@@ -30,7 +30,7 @@ export function JustDeleted({ bucket }: { readonly bucket: string }) {
             </Anchor>
           )}
         </Text>
-        {!hasVersions && <Undo doomed={deleted} isDone />}
+        {!hasVersions && <Undo doomed={deleted} />}
       </Stack>
     </Notice>
   );

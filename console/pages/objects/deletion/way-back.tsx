@@ -2,7 +2,6 @@
 import { Anchor, Stack, Text } from '@mantine/core';
 import { Link } from 'wouter';
 import { sh } from '../../../../src/base/shell.ts';
-import { printLine } from '../../../../src/clients/terminal/print.ts';
 import { useAdmin } from '../../../api/admin.ts';
 import { useBucket, useDocument } from '../../../api/buckets.ts';
 import { Command } from '../../../ui/command.tsx';
@@ -31,7 +30,7 @@ export function WayBack({ doomed, isVersion }: { readonly doomed: Doomed; readon
 }
 
 /** A site keeps what reaches it as a delete of another site, so it needs to have had the objects. */
-export function Undo({ doomed, isDone }: { readonly doomed: Doomed; readonly isDone?: boolean }) {
+export function Undo({ doomed }: { readonly doomed: Doomed }) {
   const { bucket } = doomed;
   const query = useAdmin('listReplication', {});
   const self = useAdmin('status', {}).data?.group?.self;
@@ -45,20 +44,17 @@ export function Undo({ doomed, isDone }: { readonly doomed: Doomed; readonly isD
     .map(({ to }) => to);
   if (keepers.length === 0)
     return <Text>No other site has a complete copy of this bucket, so do not count on undoing this.</Text>;
+  const dialog = new URLSearchParams({ action: `undo:${bucket}`, prefix: doomed.key });
   const isHere = self !== undefined && keepers.includes(self);
   return (
     <Stack gap="xs">
       <Text>
         {isHere ? 'This site' : `The site ${keepers.join(' or ')}`} can undo this for the objects that have reached it.
         It keeps them for a day, unless its operator has chosen another time or none.{' '}
-        {isHere && isDone ? (
-          <Anchor component={Link} href={`/sites?action=undo:${bucket}`} underline="always">
-            Undo deletes on the page Sites
-          </Anchor>
-        ) : (
-          `Use “Undo deletes” on the page Sites of ${isHere ? 'this' : 'its'} console`
-        )}
-        , with the prefix {printLine(doomed.key)}, or run this {isHere ? 'here' : 'there'}:
+        <Anchor component={Link} href={`/sites?${dialog.toString()}`} underline="always">
+          Undo deletes on the page Sites
+        </Anchor>
+        , or run this {isHere ? 'here' : 'there'}:
       </Text>
       <Command label="command that undoes this">{sh`copyset undo ${s3Url(doomed)} --since 1h`}</Command>
     </Stack>

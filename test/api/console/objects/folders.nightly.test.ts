@@ -150,6 +150,9 @@ describe.skipIf(noBrowser)(`folders in the console${needsBrowser}`, () => {
     await click(replica, 'Delete folder');
     await replica.confirm('Delete', 'u');
     await linkTo(replica, 'Undo deletes on the page Sites').click();
+    expect(await replica.page.getByRole('dialog').getByLabel('Prefix').inputValue()).toBe('u/');
+    const keptAtWest = async () => (await west.admin.status()).kept?.[0]?.versions;
+    await expect.poll(keptAtWest, { timeout: 30_000 }).toBe(1);
     await replica.confirm('Undo');
     expect(await contentOf(s3, 'replicated', 'u/a')).toBe('u/a');
   });
@@ -212,8 +215,8 @@ describe.skipIf(noBrowser)(`folders in the console${needsBrowser}`, () => {
     await narrow(visit);
     const name = linkTo(visit, names[1] as string).locator('span');
     expect((await name.boundingBox())?.width).toBeGreaterThan(150);
-    const isCut =
-      '[...document.querySelectorAll("html, .object-list, .entry-link > span")].some((e) => e.scrollWidth > e.clientWidth)';
+    const boxes = '[...document.querySelectorAll("html, .object-list, .entry-link > span")]';
+    const isCut = `${boxes}.some((box) => box.scrollWidth > box.clientWidth)`;
     await visit.review('folder-narrow');
     expect(await visit.page.evaluate(isCut)).toBe(false);
     await visit.page.goto('/objects');
