@@ -1,7 +1,8 @@
 /** The archive of a folder, which the console's server makes with the permissions of its user. */
 import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { packTar, readTar } from '../../../src/base/streams/tar.ts';
+import { mapBounded } from '../../../src/base/async/promises.ts';
+import { readTar } from '../../../src/base/streams/tar.ts';
 import { MiB } from '../../../src/base/units.ts';
 import { type Server, startServer } from '../../../src/server/library/index.ts';
 import '../../../src/server/start.ts';
@@ -55,9 +56,8 @@ test('has what the user may read, and names what it lacks', async () => {
 
 test('continues beyond one page of the listing, and after a download was cancelled', async () => {
   await (await request(root, 'a/')).body?.cancel();
-  const members = Array.from({ length: 1000 }, (_, at) => ({ name: `many/${at}`, bytes: Buffer.from(String(at)) }));
-  await root.s3('POST', '/data?copyset-put', { body: Buffer.concat(packTar(members)) });
-  await root.s3('PUT', '/data/many/last');
+  const numbers = Array.from({ length: 1001 }, (_, at) => String(at));
+  await mapBounded(numbers, 16, (body) => root.s3('PUT', `/data/many/${body}`, { body }));
   const files = await filesOf(await request(root, 'many/'));
   expect([files.size, String(files.get('many/999'))]).toEqual([1001, '999']);
 });
