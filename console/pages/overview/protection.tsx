@@ -61,11 +61,10 @@ function describeVolumes(status: StoreStatus): Layer {
     detail: layout + describeCatalogCopies(status),
   };
   if (safety === 'lost') return { ...facts, tone: 'bad', state: 'Data lost' };
-  if (offline + down > 0) return { ...facts, tone: 'warn', state: 'Degraded' };
+  if (offline + lost + down > 0) return { ...facts, tone: 'warn', state: 'Degraded' };
   if (underReplicatedBlocks > 0) return { ...facts, tone: 'warn', state: 'Repairing' };
   if (safety === 'unknown') return { ...facts, tone: 'warn', state: 'Unknown' };
-  if (lost > 0 || (safety === 'degraded' && !isDegradedElsewhere(status)))
-    return { ...facts, tone: 'warn', state: 'Degraded' };
+  if (safety === 'degraded' && !isDegradedElsewhere(status)) return { ...facts, tone: 'warn', state: 'Degraded' };
   if (safety === 'exposed') return { ...facts, tone: 'warn', state: 'Exposed' };
   if (problemsOf(status).some(isOfThisSite)) return { ...facts, tone: 'warn', state: 'Needs attention' };
   return { ...facts, tone: 'good', state: 'Healthy' };
