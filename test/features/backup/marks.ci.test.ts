@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import { followAdvice } from '../../support/advice.ts';
 import { failure, startWithBackups } from './support.ts';
 
-test('the bucket and the snapshot stay marked, until the operator accepts the one and a check clears the other', async () => {
+test('a bucket stays marked until that is accepted, and a snapshot until a full check passes', async () => {
   const { site, client, url, run, create } = await startWithBackups();
   await client.putObject({ Bucket: 'models', Key: 'weights', Body: randomBytes(100_000) });
   const snapshot = await create();
