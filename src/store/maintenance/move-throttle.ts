@@ -5,7 +5,6 @@ import { memoize } from '../../base/collections/memoize.ts';
 import { MiB } from '../../base/units.ts';
 import type { ClassId } from '../../contracts/storage/block-address.ts';
 import type { ObjectContext } from '../object/context.ts';
-import type { MovedBlock } from '../object/copies.ts';
 
 /** The blocks that move at once have this many bytes together. A small block counts as `minBytes`. */
 const maxBytes = 32 * MiB;
@@ -29,7 +28,11 @@ class MoveThrottle {
    * Runs the work for a block, and then rests if clients are served, so that fewer blocks compete with their requests.
    * Clients show by the memory that is in use beyond that of the moves.
    */
-  async run({ classId, bytes }: MovedBlock, work: () => Promise<void>, call: CallOptions): Promise<void> {
+  async run(
+    { classId, bytes }: { classId: ClassId; bytes: number },
+    work: () => Promise<void>,
+    call: CallOptions,
+  ): Promise<void> {
     const { clock, memory } = this.#context;
     // Each bucket has only a few workers, which bounds the waiters.
     const create = () => new Semaphore('blocks that move', maxBytes, Number.POSITIVE_INFINITY);

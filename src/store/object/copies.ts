@@ -228,7 +228,7 @@ async function shareContent(
 }
 
 /** `classId` is the destination. */
-export type MovedBlock = { readonly classId: number; readonly bytes: number };
+type MovedBlock = { readonly classId: number; readonly bytes: number };
 
 /** Runs the work for a block, and may pause before and after it. */
 export type MoveBlock = (block: MovedBlock, work: () => Promise<void>) => Promise<void>;

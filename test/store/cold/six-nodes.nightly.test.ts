@@ -64,7 +64,7 @@ describe.skipIf(missing)(`six nodes with a fast and a slow disk each${missing ? 
   }, async () => {
     await using site = await ServedSite.create(catalog('cold'));
     const first = await site.start('a', { args });
-    const others = await Promise.all([...'bcdef'].map((name) => site.start(name, { args })));
+    const others = await Promise.all(['b', 'c', 'd', 'e', 'f'].map((name) => site.start(name, { args })));
     const [front, damaged] = others as [ServedNode, ServedNode];
     const run = async (line: string) => expect(await commandOn(front, ...line.split(' '))).toMatchObject({ code: 0 });
     await untilSettled(front, { problems: [], volumes: { length: 12 } });

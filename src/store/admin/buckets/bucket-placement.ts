@@ -188,7 +188,8 @@ async function prepareClass(
   if (changed.isCold && (changed.bucket.cold ?? request.copies) === undefined && copies < usualCopies)
     throw new CopysetError(
       'request.invalid',
-      `Say how many copies cold objects get, as in --copies ${Math.max(copies, copiesIn(rule))}. That number stays when the store grows`,
+      `Say how many copies cold objects get, as in --copies ${Math.max(copies, copiesIn(rule))}. ` +
+        'That number stays when the store grows',
     );
   checkPlacement(storage, { copies, rule });
   const wanted = { classId: copies, copies, ...(rule.length > 0 && { rule }) };
