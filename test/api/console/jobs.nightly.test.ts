@@ -124,7 +124,7 @@ describe.skipIf(noBrowser)(`jobs in the console${needsBrowser}`, () => {
     await page.getByRole('link', { name: 'Replace volume v2' }).first().click();
     await page.getByText('gets an unknown number of blocks').waitFor();
     await visit.confirm('Replace', 'v2');
-    await page.getByText('Replace of v2 done: 6 blocks').waitFor();
+    await page.getByText('Replace of v2 done').waitFor();
   });
 
   test('replaces the disk of another node, and does not call the disk of a stopped node empty', async () => {

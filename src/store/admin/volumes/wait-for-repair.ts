@@ -64,7 +64,7 @@ async function countRepairs(deps: ServiceDependencies, job: JobControl) {
   return reports;
 }
 
-/** Runs a change of the volumes. The count begins first, because the repair can be over before the job waits for it. */
+/** Runs a change of the volumes. The count covers all of it, because the repair also works while no move is awaited. */
 export async function runChange(
   deps: ServiceDependencies,
   job: JobControl,
@@ -72,6 +72,8 @@ export async function runChange(
 ): Promise<void> {
   await countRepairs(deps, job);
   await despiteOutages(deps, job, change);
+  await countRepairs(deps, job);
+  job.expect(0);
 }
 
 async function waitForMoves(
