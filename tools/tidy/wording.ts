@@ -22,14 +22,11 @@ const messageName = /(message|reason|problem|details?|summary|advice|hint|warnin
 const searches = ['includes', 'startsWith', 'endsWith', 'indexOf', 'search', 'match', 'matchAll'];
 /** This file omits a generic hint if the message already quotes a command, whatever its wording is. */
 const commandSearch = { path: 'src/cli/common/report-error.ts', markup: '`copyset ' };
-/** This file removes only the markup that it writes itself, and decides nothing by it. */
-const commandMarkup = 'src/contracts/admin/advice.ts';
 const instead = 'do not decide by the wording of a message: send a code beside it, or see tools/tidy/wording.ts';
 
 export const noTestsOfWording: Rule = (sources) => sources.filter(isChecked).flatMap(testsOfWording);
 
 function isChecked({ path }: Source): boolean {
-  if (path === commandMarkup) return false;
   const name = path.startsWith('deploy/') ? path : productPath(path);
   return name !== undefined && !isTestCode(path) && !Object.hasOwn(foreignMessages, name);
 }

@@ -3,7 +3,6 @@ import { Anchor, Checkbox, Group, Stack, Text } from '@mantine/core';
 import { useState } from 'react';
 import { Link } from 'wouter';
 import { sh } from '../../../src/base/shell.ts';
-import { describeState } from '../../../src/clients/terminal/describe-links.ts';
 import type { BucketStatus } from '../../../src/contracts/admin/contract.ts';
 import type { GroupStatus } from '../../../src/contracts/admin/group-service.ts';
 import { callAdmin, useStatus } from '../../api/admin.ts';
@@ -12,7 +11,7 @@ import { useCan } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { Badge } from '../../ui/state.tsx';
-import { replicationOf, toneOf } from '../sites/links.ts';
+import { describeLinks, replicationOf, toneOf } from '../sites/links.ts';
 import { type Editor, Setting } from './setting.tsx';
 
 export function Replication({ status: { name: bucket, sites = [] } }: { readonly status: BucketStatus }) {
@@ -40,7 +39,7 @@ export function Replication({ status: { name: bucket, sites = [] } }: { readonly
             const link = links?.find(({ from, to }) => from === home && to === site);
             return (
               <Badge key={site} tone={link ? toneOf([link]) : 'neutral'}>
-                {link ? `${site}: ${describeState([link])}` : site}
+                {link ? `${site}: ${describeLinks([link])}` : site}
               </Badge>
             );
           })}

@@ -19,7 +19,6 @@ import { Section } from '../../ui/page.tsx';
 import { Badge } from '../../ui/state.tsx';
 import { BucketFailoverDialog } from './failover.tsx';
 import { describeLinks, describeWatermark, replicationOf, toneOf } from './links.ts';
-import { inWords } from './refusals.ts';
 import { ReplicateDialog } from './replicate.tsx';
 
 type Props = { readonly store: StoreStatus; readonly group: GroupStatus; readonly rejoin: FollowedJob };
@@ -185,7 +184,7 @@ function actionsOn(status: BucketReplicationStatus, group: GroupStatus, rejoin: 
           label="Stop replicating"
           command={sh`copyset bucket replicate ${bucket} --stop`}
           confirmName={bucket}
-          run={({ force }) => callAdmin('stopReplicating', { bucket, force }).catch(inWords)}
+          run={({ force }) => callAdmin('stopReplicating', { bucket, force })}
           onClose={onClose}
         >
           <Text>

@@ -11,7 +11,6 @@ import { Command } from '../../ui/command.tsx';
 import { Ago } from '../../ui/data.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
-import { inWords } from './refusals.ts';
 
 type InGroup = { readonly group: GroupStatus | undefined };
 type Closable = { readonly onClose: () => void };
@@ -35,9 +34,7 @@ function InviteDialog({ group, onClose }: InGroup & Closable) {
   const showResult = useShowResult();
   const replace = group?.sites.some((site) => site.name === name && name !== group.self) === true;
   const run = async ({ force }: { readonly force: boolean }) => {
-    const invited = await callAdmin('inviteSite', { name, replace, force, ...(group === undefined && { as }) }).catch(
-      inWords,
-    );
+    const invited = await callAdmin('inviteSite', { name, replace, force, ...(group === undefined && { as }) });
     showResult({ title: `The invitation for site ${name}`, body: <Invitation {...invited} name={name} /> });
   };
   const flags = group === undefined ? sh` --as ${as || 'NAME'}` : replace ? ' --replace' : '';

@@ -10,7 +10,6 @@ import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Section } from '../../ui/page.tsx';
-import { inWords } from './refusals.ts';
 
 export function Dropped({ dropped }: { readonly dropped: readonly DroppedCopy[] }) {
   if (dropped.length === 0) return null;
@@ -44,7 +43,7 @@ function IndependenceButton({ bucket }: { readonly bucket: string }) {
           label="Make independent"
           command={sh`copyset bucket replicate ${bucket} --stop`}
           confirmName={bucket}
-          run={({ force }) => callAdmin('stopReplicating', { bucket, force }).catch(inWords)}
+          run={({ force }) => callAdmin('stopReplicating', { bucket, force })}
           onClose={onClose}
         >
           <Text>This copy accepts writes again. No other site sees them, and it sees none of theirs.</Text>

@@ -2,7 +2,6 @@
 
 import { Text } from '@mantine/core';
 import { describeRisks, describeStep, keyOfStep } from '../../../src/clients/terminal/describe-failover.ts';
-import { withoutCommands } from '../../../src/contracts/admin/advice.ts';
 import { type FailoverStep, needsForce } from '../../../src/contracts/admin/failover-service.ts';
 import { ListNotice } from '../../ui/notice.tsx';
 import type { Tone } from '../../ui/state.tsx';
@@ -51,7 +50,7 @@ function followUpOf(steps: readonly FailoverStep[]): string[] {
 
 function Steps({ steps }: Props) {
   return steps.map((step) => {
-    const [conclusion = '', ...details] = withoutCommands(describeStep(step, Date.now())).trimEnd().split('\n  ');
+    const [conclusion = '', ...details] = describeStep(step, Date.now()).trimEnd().split('\n  ');
     const items = isUnchecked(step)
       ? ['If that would abort open uploads, this step fails, and the next plan names them.']
       : details;

@@ -22,7 +22,6 @@ import { Loaded } from '../../ui/loaded.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
 import { Plan, Result } from './failover-steps.tsx';
-import { inWords } from './refusals.ts';
 import { useWhenSitesChange } from './situation.tsx';
 
 type Closable = { readonly onClose: () => void };
@@ -122,7 +121,7 @@ function PlanDialog({ label, noun, command, ifEmpty, call, children, ...dialog }
   const showResult = useShowResult();
   const plan = useQuery({
     queryKey: ['plan', command],
-    queryFn: ({ signal }) => collectSteps(call({ dryRun: true }, signal)).catch(inWords),
+    queryFn: ({ signal }) => collectSteps(call({ dryRun: true }, signal)),
     // The steps themselves change the sites, and the dialog must go on showing what the user has confirmed.
     enabled: !isRunning,
     refetchOnWindowFocus: false,
@@ -137,12 +136,10 @@ function PlanDialog({ label, noun, command, ifEmpty, call, children, ...dialog }
   const force = steps.some((step) => isOpen(step) && needsForce(step));
   const run = async () => {
     setRunning(true);
-    const { steps: ended } = await collectSteps(call({ force, planId }), setStepsLeft)
-      .catch(inWords)
-      .finally(() => {
-        setRunning(false);
-        setStepsLeft(undefined);
-      });
+    const { steps: ended } = await collectSteps(call({ force, planId }), setStepsLeft).finally(() => {
+      setRunning(false);
+      setStepsLeft(undefined);
+    });
     const title = `The ${noun} ${ended.some(({ result }) => result === 'failed') ? 'is incomplete' : 'is done'}`;
     showResult({ title, body: <Result steps={ended} /> });
   };

@@ -20,7 +20,6 @@ import { InviteButton } from './connect.tsx';
 import { SiteFailoverDialog } from './failover.tsx';
 import { describeBandwidth, siteTones } from './links.ts';
 import { ProtectButton, StopProtectingDialog } from './protect.tsx';
-import { inWords } from './refusals.ts';
 
 type Closable = { readonly onClose: () => void };
 
@@ -179,7 +178,7 @@ function RemoveDialog({ name, isMember, onClose }: { readonly name: string; read
       label={isMember ? 'Remove' : 'Withdraw'}
       command={sh`copyset site rm ${name}`}
       confirmName={isMember ? name : undefined}
-      run={({ force }) => callAdmin('removeSite', { name, force }).catch(showUnconfirmed).catch(inWords)}
+      run={({ force }) => callAdmin('removeSite', { name, force }).catch(showUnconfirmed)}
       onClose={onClose}
     >
       {isMember && (
@@ -195,7 +194,7 @@ function RemoveDialog({ name, isMember, onClose }: { readonly name: string; read
 function LeaveDialog({ self, onClose }: { readonly self: string } & Closable) {
   const showResult = useShowResult();
   const run = async ({ force }: { readonly force: boolean }) => {
-    const { home, isHomeInformed } = await callAdmin('leaveGroup', { force }).catch(inWords);
+    const { home, isHomeInformed } = await callAdmin('leaveGroup', { force });
     const advice = `Site ${home} did not answer. On its Sites page, remove site ${self} from the group.`;
     if (!isHomeInformed)
       showResult({ title: 'This site has left its group', body: <Notice tone="warn">{advice}</Notice> });

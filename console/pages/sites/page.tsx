@@ -3,7 +3,6 @@
 import { Group, Stack } from '@mantine/core';
 import { Globe } from 'lucide-react';
 import { counted } from '../../../src/base/text/counted.ts';
-import { withoutCommands } from '../../../src/contracts/admin/advice.ts';
 import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import type { GroupStatus } from '../../../src/contracts/admin/group-service.ts';
 import type { IssueCode } from '../../../src/contracts/admin/issue-codes.ts';
@@ -78,7 +77,7 @@ function isAboutLinks({ code, about }: Issue): boolean {
 }
 
 function Links({ store, group }: { readonly store: StoreStatus; readonly group: GroupStatus }) {
-  const texts = store.issues.filter(isAboutLinks).map(({ message }) => withoutCommands(message));
+  const texts = store.issues.filter(isAboutLinks).map(({ message }) => message);
   return (
     <Section
       title="Links"

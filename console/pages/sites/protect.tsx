@@ -9,7 +9,6 @@ import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';
 import { ListNotice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
-import { inWords } from './refusals.ts';
 import { SilentSites } from './situation.tsx';
 
 type Closable = { readonly onClose: () => void };
@@ -33,7 +32,7 @@ function ProtectDialog({ unpaired, onClose }: { readonly unpaired: readonly stri
   const [one = 'SITE', other = 'SITE'] = sites;
   const showResult = useShowResult();
   const run = async () => {
-    const { problems } = await callAdmin('protectSites', { sites }).catch(inWords);
+    const { problems } = await callAdmin('protectSites', { sites });
     const body = <ListNotice tone="warn" title="The setting is stored. Now solve these problems." items={problems} />;
     if (problems.length > 0) showResult({ title: `Sites ${one} and ${other} are a pair, with problems`, body });
   };

@@ -9,7 +9,6 @@ import { callAdmin, useAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { BucketInput } from '../../ui/bucket-input.tsx';
 import { ErrorNotice } from '../../ui/notice.tsx';
-import { inWords } from './refusals.ts';
 import { SilentSites } from './situation.tsx';
 
 const modes = {
@@ -51,7 +50,7 @@ export function ReplicateDialog({ group, before, onClose }: Props) {
       command={command.filter(Boolean).join(' ')}
       confirmName={before?.sites.some((name) => peers.includes(name) && !sites.includes(name)) ? bucket : undefined}
       isDisabled={bucket === '' || sites.length === 0}
-      run={({ force }) => callAdmin('replicateBucket', { bucket, sites, ...change, force }).catch(inWords)}
+      run={({ force }) => callAdmin('replicateBucket', { bucket, sites, ...change, force })}
       onClose={onClose}
     >
       {before === undefined && <BucketChoice value={bucket} onChange={setBucket} />}

@@ -7,7 +7,6 @@ import { sh } from '../../../src/base/shell.ts';
 import { counted } from '../../../src/base/text/counted.ts';
 import { describeUndo } from '../../../src/clients/terminal/describe-undo.ts';
 import { printCount } from '../../../src/clients/terminal/print.ts';
-import { withoutCommands } from '../../../src/contracts/admin/advice.ts';
 import {
   type DeletedBucket,
   printSince,
@@ -19,7 +18,6 @@ import { useNewSignal } from '../../api/signal.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ErrorNotice, Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
-import { inWords } from './refusals.ts';
 import { useWhenSitesChange } from './situation.tsx';
 
 /** Returns the time in the form of an `<input type="datetime-local">`. */
@@ -37,14 +35,11 @@ function useUndo(request: UndoRequest) {
       if (!dryRun) setProgress(report);
       text = [describeUndo(report, { dryRun }), ...(report.notes ?? [])].join(' ');
     }
-    return withoutCommands(text);
+    return text;
   };
   return {
     progress,
-    undo: (dryRun: boolean) =>
-      undo(dryRun)
-        .catch(inWords)
-        .finally(() => setProgress(undefined)),
+    undo: (dryRun: boolean) => undo(dryRun).finally(() => setProgress(undefined)),
   };
 }
 

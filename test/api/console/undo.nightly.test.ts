@@ -67,7 +67,7 @@ describe.skipIf(noBrowser)(`the undo on the page Sites${needsBrowser}`, () => {
     await east.stop();
     const warning = page.getByRole('dialog').getByText('needs site east');
     await warning.waitFor();
-    expect(await warning.textContent()).not.toContain('--');
+    expect(await warning.textContent()).toContain('force a failover here');
     await east.start();
     await warning.waitFor({ state: 'detached' });
     await page.getByText('Would restore 1 version').waitFor();

@@ -1,6 +1,5 @@
 /** What operators are told about limits, backlogs, plans and losses is true, in every site. */
 import { expect, test } from 'vitest';
-import { withoutCommands } from '../../../src/contracts/admin/advice.ts';
 import { joinGroup } from '../../support/linked-sites.ts';
 import { type SiteNode, startSite } from '../../support/machine-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
@@ -76,8 +75,7 @@ test('refusals name every loss, and their advice reads well without its command'
   await using network = new VirtualNetwork();
   const { a, b, c } = await startThree(network);
   const refusal = await b.admin.stopReplicating({ bucket }).then(String, ({ details }) => details.losses.join(' '));
-  expect(refusal).toContain('`copyset failover --from a`');
-  expect(withoutCommands(refusal)).toMatch(/take over from it instead\.$/);
+  expect(refusal).toContain('take over from it instead (run `copyset failover --from a`)');
 
   for (const { admin } of [a, b, c]) await admin.stopReplicating({ bucket, force: true });
   const losses = ['b', 'c'].map((site) => expect.stringContaining(`Site ${site} has an independent bucket runs`));

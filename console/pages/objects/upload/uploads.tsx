@@ -6,8 +6,8 @@ import { printBytes, printCount, printLine } from '../../../../src/clients/termi
 import { useSession } from '../../../api/session.ts';
 import { ActionDialog } from '../../../ui/action-dialog.tsx';
 import { Command } from '../../../ui/command.tsx';
+import { describeError } from '../../../ui/notice.tsx';
 import { Section } from '../../../ui/page.tsx';
-import { sentence } from '../../../ui/prose.tsx';
 import { Badge, Meter } from '../../../ui/state.tsx';
 import { nameOf, s3Url } from '../address.ts';
 import { Interrupted } from './interrupted.tsx';
@@ -118,7 +118,7 @@ function UploadRow({ upload, onReplace }: { readonly upload: Upload; readonly on
     waiting: `${printBytes(bytes)}, waiting`,
     sending: `${printBytes(sentBytes)} of ${printBytes(bytes)}`,
     done: printBytes(bytes),
-    failed: error instanceof Error ? sentence(error.message) : '',
+    failed: error instanceof Error ? describeError(error) : '',
     exists: 'An object with this name exists.',
     interrupted: `This upload of ${printBytes(bytes)} was interrupted. ${advice} to continue.`,
   }[state];
