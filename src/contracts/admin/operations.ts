@@ -330,8 +330,6 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     ...read,
     summary: 'List the buckets that can be restored from a snapshot',
     input: { snapshot: text },
-    // It reads all records of the snapshot, so only those who may restore can cause that load.
-    needsAdministrator: true,
   },
   verifyBackup: {
     ...job,
