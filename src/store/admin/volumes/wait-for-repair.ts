@@ -31,11 +31,13 @@ export function waitUntilEmpty(deps: ServiceDependencies, ids: readonly VolumeId
 /**
  * Like `waitUntilEmpty`, for volumes that were replaced because they failed. A move cannot finish while another disk of
  * its copyset is gone, as when several disks were exchanged at once. So such disks are given up, if they are offline
- * now. It also waits for the holes of coded classes to be filled, because a hole no longer moves from its lost volume.
+ * now. It also waits for the copysets that were short of a volume, because they no longer move from the lost one.
  */
 export function waitUntilRestored(deps: ServiceDependencies, ids: readonly VolumeId[], job: JobControl): Promise<void> {
   const isAffected: MoveFilter = (previous, slots) =>
-    previous.some((id) => ids.includes(id)) || slots.some(({ earlier }) => earlier.includes(undefined));
+    previous.some((id) => ids.includes(id)) ||
+    previous.length < slots.length ||
+    slots.some(({ earlier }) => earlier.includes(undefined));
   return waitForMoves(deps, isAffected, job, new Set(offlineVolumes(deps).map(({ entry }) => entry.id)));
 }
 
