@@ -18,9 +18,8 @@ type Props = {
 export function JobBar({ progress, findingCount = 0, error }: Props) {
   const volumes = useStatus().data?.volumes ?? [];
   if (progress === undefined || error !== undefined) return <ErrorNotice error={error} />;
-  const { state, findings = [], errorParts, result } = progress;
-  const reason = errorParts?.losses ? `${errorParts.losses.join(' ')} Nothing has changed` : progress.error;
-  const text = sentence(withVolumeNames(describeProgress({ ...progress, error: reason }), volumes));
+  const { state, findings = [], result } = progress;
+  const text = sentence(withVolumeNames(describeProgress(progress), volumes));
   const found = findings.map(({ where, problem }) => withVolumeNames(`${where}: ${problem}`, volumes));
   return (
     <Stack gap={6}>

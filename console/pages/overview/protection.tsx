@@ -116,6 +116,8 @@ function describeSites({ group, replication = [], targets = [] }: StoreStatus): 
   const isAny = (...states: readonly string[]) => copies.some(({ state }) => states.includes(state));
   if (isAny('stopped', 'full', 'read-only')) return { ...facts, tone: 'bad', state: 'Stopped' };
   if (isAny('unreachable')) return { ...facts, tone: 'warn', state: 'Unreachable' };
+  if (links.some(({ hasColdFailure }) => hasColdFailure))
+    return { ...facts, tone: 'warn', state: 'Cold volumes failed' };
   if (targets.some(({ uncopiedObjects }) => uncopiedObjects > 0))
     return { ...facts, tone: 'warn', state: 'Incomplete' };
   if (isAny('catching-up', 'scanning', 'paused')) return { ...facts, tone: 'accent', state: 'Catching up' };

@@ -8,7 +8,7 @@ import { isUrl } from '../../../src/contracts/storage/volume-location.ts';
 /** The link is shown only to a user who may call the operation that it `needs`. */
 export type RemedyLink = { readonly label: string; readonly href: string; readonly needs: OperationName };
 
-type Store = Pick<StoreStatus, 'node' | 'nodes' | 'volumes'>;
+type Store = Pick<StoreStatus, 'group' | 'node' | 'nodes' | 'volumes'>;
 type Remedy = (about: Subject, store: Store) => readonly RemedyLink[];
 
 /** An issue can be about thousands of buckets. */
@@ -171,7 +171,8 @@ const remedies: Readonly<Record<IssueCode, Remedy>> = {
   'backup.restore_incomplete': (about, store) => [snapshots, ...acceptMissing(about, store)],
   'site.unreachable': sites,
   'site.home_unreachable': takeOver,
-  'site.failed_over': always(link('Fail back', 'failBack', '/sites', { action: 'failback' })),
+  'site.failed_over': ({ site }, { group }) =>
+    site === group?.self ? [link('Fail back', 'failBack', '/sites', { action: 'failback' })] : [],
   'site.duplicate': outside,
   'site.removed': sites,
   'site.failed': outside,
@@ -182,9 +183,8 @@ const remedies: Readonly<Record<IssueCode, Remedy>> = {
   'replication.backlog_large': sites,
   'replication.backlog_dropped': outside,
   'replication.home_unreachable': takeOver,
-  'replication.home_restored': perBucket((name) =>
-    link(`Fail over ${name}`, 'takeOverBucket', '/sites', { action: `failover:${name}` }),
-  ),
+  // The remedy is in another site. A failover in this one would give up the newer changes.
+  'replication.home_restored': outside,
   'replication.standby_unreachable': sites,
   'replication.standby_not_ready': sites,
   'replication.keys_differ': outside,

@@ -117,7 +117,7 @@ export type RestoreRequest = BackupLocation &
 
 /** Says what a bucket lacks after an incomplete restore, such as `lacks 3 objects`. */
 export function describeMissing({ missingVersions }: { readonly missingVersions?: number | undefined }): string {
-  return `lacks ${missingVersions === undefined ? 'objects' : counted(missingVersions, 'object')}`;
+  return missingVersions === undefined ? 'may lack objects' : `lacks ${counted(missingVersions, 'object')}`;
 }
 
 /** Suggests a free name for a bucket that is restored beside its original. */

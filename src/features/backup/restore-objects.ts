@@ -107,7 +107,9 @@ export async function restoreObjects(
     await closeBucket(context, { ...pair, isDamaged: damaged > 0, incomplete }, call);
   }
   await records.requireAll(call);
-  const unfinished = buckets.filter((saved) => saved.restore !== undefined).map(({ name }) => name);
+  const unfinished = buckets
+    .filter((saved) => (saved.restore ?? saved.incompleteRestore) !== undefined)
+    .map(({ name }) => name);
   const { counts, damage, keys } = restore;
   return {
     ...counts,
@@ -123,7 +125,9 @@ export async function restoreObjects(
 
 /** Returns undefined if the restore of a bucket has left nothing out. */
 function markOf(saved: BucketRecord, { id }: Snapshot, missingVersions: number): IncompleteRestore | undefined {
-  if ((saved.restore ?? saved.incompleteRestore) !== undefined) return { snapshot: id };
+  // The objects that an earlier restore has left out need not lie under the prefix of this one.
+  if ((saved.restore ?? saved.incompleteRestore) !== undefined)
+    return { snapshot: saved.incompleteRestore?.snapshot ?? id };
   return missingVersions === 0 ? undefined : { snapshot: id, missingVersions };
 }
 

@@ -42,3 +42,18 @@ test('a restore that is refused has not begun its work, and names the problem ap
     advice: expect.stringContaining('--into'),
   });
 });
+
+test('a restore of a marked bucket fails too, and blames the snapshot that was damaged', async () => {
+  const { site, client, url, run, create } = await startWithBackups();
+  await client.putObject({ Bucket: 'models', Key: 'weights', Body: randomBytes(100_000) });
+  const damaged = await create();
+  await client.deleteObject({ Bucket: 'models', Key: 'weights' });
+  await rename(join(url, 'packs'), join(url, '..', 'away'));
+  await site.stop();
+  await site.start();
+  await run('restore', url, 's3://models', '--into', 'copy');
+  await create();
+  expect(await run('restore', url, 's3://copy', '--into', 'second')).toMatchObject(failure('with all its objects'));
+  const [second] = await site.admin.listBuckets({ prefix: 'second' });
+  expect(second?.incompleteRestore).toEqual({ snapshot: expect.stringContaining(damaged) });
+});

@@ -141,7 +141,8 @@ function failIfIncomplete(
       undecryptable > 0 &&
       `${counted(undecryptable, 'restored object')} cannot be read without ${missingKeys}`,
     heldBack.length > 0 && `the last files of incomplete folders were held back, such as ${heldBack[0]?.key}`,
-    unfinished.length > 0 && `this backup was taken before a restore of bucket ${unfinished.join(', ')} had ended`,
+    unfinished.length > 0 &&
+      `this backup was taken before a restore of bucket ${unfinished.join(', ')} had ended with all its objects`,
     lostKeys > 0 && `${counted(lostKeys, 'access key')} must be created again`,
     unreadableSnapshots.length > 0 && `${unreadableSnapshots[0]} is damaged, and may have been a later snapshot`,
   ].filter((problem) => problem !== false);

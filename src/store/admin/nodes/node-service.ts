@@ -180,13 +180,15 @@ async function useNewDisks(
   const isInUse = (path: string) =>
     own().some(({ entry }) => entry.path === path && storage.registry.isAvailable(entry.id));
   const missing = own().filter(({ entry }) => former.includes(entry.id));
+  const losses: string[] = [];
   for (const { path } of missing.map(({ entry }) => entry)) {
     if (force || isInUse(path) || !(await isDiskUnmounted({ storage, directory, node }, path))) continue;
-    throw errorOf({
-      losses: [`${path} on node ${node} is on the system disk, so its own disk is probably not mounted.`],
-      advice: 'Mount the old or the new disk there. To give up the volume that was there anyway, add --force.',
-    });
+    losses.push(
+      `${path} on node ${node} is on the system disk, so its own disk is probably not mounted. Unless you mount the ` +
+        'old or the new disk there, its volume would be given up, and a new one created on the system disk.',
+    );
   }
+  if (losses.length > 0) throw errorOf({ losses, advice: 'To accept this, add --force.' });
   const findings: Finding[] = [];
   for (const old of missing) {
     const { path } = old.entry;

@@ -59,5 +59,8 @@ export function isReturnOf(bucket: BucketRecord, deleted: { readonly name: strin
 }
 
 export function nameInUse(name: string): CopysetError {
-  return new CopysetError('already_exists', `Another bucket is named ${name}. Choose a free name`);
+  return new CopysetError(
+    'already_exists',
+    `Another bucket is named ${name}. Choose a free name (on the command line, with --into)`,
+  );
 }

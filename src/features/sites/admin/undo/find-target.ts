@@ -66,7 +66,7 @@ function describeOther(tally: DeletedTally): string {
 function notDeletedSince(bucket: string, last: DeletedTally | undefined, isRenamed: boolean): CopysetError {
   const details = { what: 'bucket', bucket } as const;
   if (last !== undefined) {
-    const advice = `Undo the deletes since ${printSince(emptiedSinceMs(last))}`;
+    const advice = `Undo the deletes since ${printSince(emptiedSinceMs(last))} (on the command line, with --since)`;
     return new CopysetError('precondition_failed', `Bucket ${bucket} was deleted before that time. ${advice}`);
   }
   const problem = isRenamed

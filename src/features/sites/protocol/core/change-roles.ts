@@ -70,7 +70,8 @@ export function guaranteesLost(bucket: string, before: SiteRoles | undefined, af
   const { home, standby } = before;
   const leftOut = before.replicas.filter((site) => !after.replicas.includes(site));
   const all = [...new Set([...sitesOf(before), ...after.replicas])].join(',');
-  const hint = after.replicas.length === 0 ? '' : ` To keep every site, name them all: ${all}.`;
+  const hint =
+    after.replicas.length === 0 ? '' : ` To keep every site, name them all (on the command line, --sites ${all}).`;
   const stopsWaiting = standby !== undefined && standby.state !== 'behind' && after.standby?.state === 'behind';
   const losses = [
     leftOut.length > 0 &&
