@@ -69,17 +69,6 @@ test.each([
   expect(() => parseKeyPolicy(textOf(statement))).toThrow('The policy is not valid');
 });
 
-test.each(['arn:aws:s3:::s3://data/*', 'arn:aws:s3:::data/'])('a new key policy for %s is refused', (Resource) => {
-  const text = textOf({ Effect: 'Allow', Action: 's3:*', Resource });
-  expect(() => parseKeyPolicy(text)).toThrow('matches nothing; write arn:aws:s3:::data for the bucket');
-  expect(parseKeyPolicy(text, { isStored: true }).statements).toHaveLength(1);
-});
-
-test('a key policy may name a bucket with a slash beside its objects', () => {
-  const text = textOf({ Effect: 'Allow', Action: 's3:*', Resource: ['arn:aws:s3:::data/', objects] });
-  expect(parseKeyPolicy(text).statements).toHaveLength(1);
-});
-
 test('the conditions of a statement are examined once for an action, however many patterns name it', () => {
   let calls = 0;
   const conditions = [{ key: 's3:prefix', holds: () => ++calls < 0 }] as const;

@@ -102,21 +102,8 @@ function checkFit(statement: Fields, parsed: Statement, bucket: string): void {
 export function parseKeyPolicy(text: string, options: ParseOptions = {}): Policy {
   return parseDocument(text, options, (statement) => {
     if (statement.Principal !== undefined) throw malformed('the policy of an access key has no Principal');
-    const checkFit = options.isStored ? undefined : checkKeyResources;
-    return { principals: ['*'], adminActions, checkResource: () => undefined, checkFit };
+    return { principals: ['*'], adminActions, checkResource: () => undefined };
   });
-}
-
-/** Refuses two resources that look like a bucket, but match neither the bucket nor its objects. */
-function checkKeyResources({ resources }: Statement): void {
-  const isBucketWithSlash = (pattern: string) => /^[a-z\d.-]+\/$/.test(pattern);
-  // Beside other resources, `bucket/` is a common and harmless addition.
-  const useless = resources.every(isBucketWithSlash) ? resources[0] : resources.find((it) => it.startsWith('s3://'));
-  if (useless === undefined) return;
-  const arn = arnPrefix + useless.replace('s3://', '').split('/')[0];
-  throw malformed(
-    `Resource ${arnPrefix}${useless} matches nothing; write ${arn} for the bucket, and ${arn}/* for its objects`,
-  );
 }
 
 type Scope = {
