@@ -1,5 +1,6 @@
 /** Routes the requests of browsers on the admin listener. See docs/design/access.md. */
 import type { ServerResponse } from 'node:http';
+import { TLSSocket } from 'node:tls';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type CopysetError, toCopysetError, toWire } from '../../base/errors.ts';
 import { currentTeam } from '../../base/teams/current-team.ts';
@@ -102,13 +103,20 @@ function sessionGate(deps: ConsoleDependencies, sessions: Sessions, proxies: Tru
 
 /** A person who has opened a page gets text. The console's script gets JSON. */
 function refuse({ request }: Visit, response: ServerResponse, error: CopysetError): void {
-  if (response.headersSent) return void response.destroy();
+  if (response.headersSent) return void breakOff(response);
   // The rest of a refused upload is not worth receiving.
   if (!request.complete) response.setHeader('connection', 'close');
   const status = statusOf(error);
   const text = `${error.message}.\n\nHint: ${String(error.details.hint ?? error.hint)}.\n`;
   if (request.headers.accept?.includes('text/html')) sendText(response, status, text);
   else sendJson(response, status, { error: toWire(error) });
+}
+
+/** In HTTP/1.0, which some proxies speak, a normal close means that the body is complete. Node cannot reset TLS. */
+function breakOff(response: ServerResponse): void {
+  const { socket } = response;
+  if (socket?.remotePort !== undefined && !socket.destroyed && !(socket instanceof TLSSocket)) socket.resetAndDestroy();
+  response.destroy();
 }
 
 function sendJson(response: ServerResponse, status: number, body: unknown): void {

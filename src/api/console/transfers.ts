@@ -87,6 +87,8 @@ export class Transfers {
     const { clock } = this.#context;
     const get = async (target: string, receiver?: Receiver) => {
       throwIfAborted(signal);
+      // The signature alone would stay valid after a sign-out.
+      await this.#sessions.require(user, { signal });
       const head = this.#sessions.sign(user, { method: 'GET', target, headers: [] });
       const transport = new InnerTransport({ clock, limits, head, client: user.client, signal, receiver });
       await this.#run(transport);
