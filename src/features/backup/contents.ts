@@ -1,7 +1,9 @@
 /** Lists what a snapshot contains. Like `copyset ls`, it leaves out old versions and deleted objects. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import { BoundedMap } from '../../base/collections/bounded-map.ts';
+import { type BucketRecord, bucketRange } from '../../store/catalog/records/bucket.ts';
 import { Records } from './records.ts';
 import type { Repository } from './repository.ts';
 import { chooseBuckets, savedVersions } from './restore-objects.ts';
@@ -18,11 +20,29 @@ export type ObjectListing = {
 };
 
 const objectsPerPage = 1_000;
+const maxRememberedSnapshots = 32;
+const maxWaitingLoads = 16;
 
-export async function savedBucketNames(repository: Repository, snapshot: Snapshot, options: CallOptions) {
-  using records = new Records(repository);
-  await records.load(snapshot, options);
-  return (await chooseBuckets(records, options)).map(({ name }) => name);
+/**
+ * Finding the names reads all segments of a snapshot, and read-only keys may ask for them. A snapshot never changes.
+ */
+export class SavedBucketNames {
+  readonly #bySnapshot = new BoundedMap<string, readonly string[]>(maxRememberedSnapshots);
+  readonly #loads = new Semaphore("listings of a snapshot's buckets", 1, maxWaitingLoads);
+
+  async of(repository: Repository, snapshot: Snapshot, options: CallOptions): Promise<readonly string[]> {
+    // An earlier caller may load the same snapshot while this one waits.
+    const load = async () => this.#bySnapshot.get(snapshot.id) ?? (await this.#load(repository, snapshot, options));
+    return this.#bySnapshot.get(snapshot.id) ?? (await this.#loads.use(1, load, options));
+  }
+
+  async #load(repository: Repository, snapshot: Snapshot, options: CallOptions): Promise<readonly string[]> {
+    using records = new Records(repository);
+    await records.load(snapshot, { ...options, only: bucketRange });
+    const names = (await chooseBuckets(records, options)).map(({ name }) => name);
+    this.#bySnapshot.set(snapshot.id, names);
+    return names;
+  }
 }
 
 export async function listSavedBuckets(repository: Repository, snapshot: Snapshot, options: CallOptions) {

@@ -3,7 +3,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
-import { successor } from '../../base/bytes.ts';
+import { compareBytes, successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BlockName } from '../../contracts/storage/block-name.ts';
@@ -118,10 +118,11 @@ export class Records {
   /**
    * Reads and applies segments. Resolves with the copies that are damaged. Rejects if a segment has no intact one. The
    * records of a backup get today's format. Those of a catalog's copy keep theirs, because it is migrated as a whole.
+   * With `only`, the records outside that range are dropped.
    */
   async load(
     { id: snapshot, scope, segments }: Pick<Snapshot, 'id' | 'scope' | 'segments'>,
-    { onSegment, ...options }: LoadOptions,
+    { onSegment, only, ...options }: LoadOptions & { readonly only?: KeyRange },
   ): Promise<string[]> {
     const { documents, files } = this.#repository;
     const damagedFiles: string[] = [];
@@ -138,7 +139,8 @@ export class Records {
         });
       }
       const { records } = segmentCodec.decode(content);
-      await this.apply(scope === 'store' ? migrateSegment(level, records) : records, options);
+      const all = scope === 'store' ? migrateSegment(level, records) : records;
+      await this.apply(only === undefined ? all : all.filter(({ key }) => isWithin(only, key)), options);
       onSegment?.();
     }
     return damagedFiles;
@@ -154,6 +156,10 @@ export class Records {
   [Symbol.dispose](): void {
     closeScratch(this.#database);
   }
+}
+
+function isWithin({ from, to }: KeyRange, key: Uint8Array): boolean {
+  return compareBytes(from, key) <= 0 && compareBytes(key, to) < 0;
 }
 
 /** Yields the snapshot's records in key order, or only those of some kinds. `later` has changes to apply to them. */

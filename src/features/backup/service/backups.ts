@@ -12,7 +12,7 @@ import type { JobRunner } from '../../../base/jobs/runner.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { BackupLocation, BackupProgress, BackupService } from '../../../contracts/admin/backup-service.ts';
 import type { JobKind, JobProgress } from '../../../contracts/admin/contract.ts';
-import { savedBucketNames } from '../contents.ts';
+import { SavedBucketNames } from '../contents.ts';
 import { type BackupJob, type StartedJob, startJob, throwWithAdvice } from './backup-job.ts';
 import { checkRepository } from './check-repository.ts';
 import { withMarks } from './damaged-snapshots.ts';
@@ -63,6 +63,7 @@ export class Backups {
   constructor(deps: BackupDependencies, runner: JobRunner) {
     const { settings, jobs } = deps;
     const { kv } = deps.context;
+    const bucketNames = new SavedBucketNames();
     this.#deps = deps;
     this.service = {
       createBackup: ({ newRepository = false, ...given }, options) =>
@@ -73,7 +74,7 @@ export class Backups {
         ),
       listSnapshotBuckets: async (choice, options = {}) =>
         deps.repositories.read(this.#locate({}), async (repository) =>
-          savedBucketNames(repository, (await chooseSnapshot(repository, choice, options)).snapshot, options),
+          bucketNames.of(repository, (await chooseSnapshot(repository, choice, options)).snapshot, options),
         ),
       verifyBackup: ({ percent = 100, ...choice }, options) =>
         this.#follow({ kind: 'drill' }, drill, { ...this.#locate({}), ...choice, percent }, options),
