@@ -24,6 +24,7 @@ test.each([
   [[all, deny('s3:GetObjectVersion', 'a/*')], 's3:GetObject b/k', 's3:GetObject a/k'],
   [[all, deny('s3:DeleteObjectVersion', 'a/*')], 's3:DeleteObject a/k', 's3:DeleteObjectVersion a/k'],
   [[all, deny('s3:*', 'a/*')], 's3:ListBucket b', 's3:ListBucket a'],
+  [[allow('s3:ListBucket', 'a/'), allow('s3:GetObject', 'a/*')], 's3:GetObject a/k', 's3:GetObject b/k'],
   [[allow('s3:*', '*-logs')], 's3:GetObject a/x-logs', 's3:DeleteBucket x-logs'],
   [[allow('s3:*', 'a/*'), allow('s3:*', 'b/own/*')], 's3:PutObjectAcl a/k', 's3:PutObjectAcl b/own/k'],
   [[allow('s3:*', `a/\${aws:username}/*`)], 's3:PutObject a/ann/k', 's3:PutObject a/bob/k'],
