@@ -46,19 +46,27 @@ export function deletionsOf(hidden: readonly Hidden[]): { readonly sinceMs: numb
 
 /**
  * Removing the markers keeps the ids and times of the versions, and cannot hide a newer write. A user who may not do
- * that gets copies. Last files return after the rest of their folders.
+ * that gets copies. Last files return after the rest of their folders. Resolves with the number of objects that were
+ * not copied, because they have been written since.
  */
 export async function restoreHidden(
   bucket: string,
   hidden: readonly Hidden[],
   { signal, onRestored }: { readonly signal: AbortSignal; readonly onRestored: () => void },
-): Promise<void> {
+): Promise<number> {
+  let written = 0;
   const copy = async ({ key, versionId, markers }: Hidden) => {
-    if (await can({ action: 's3:DeleteObjectVersion', bucket, key }))
-      for (const marker of markers) await s3('DELETE', { bucket, key, versionId: marker, signal });
-    else await restoreVersion({ bucket, key, versionId });
-    onRestored();
+    try {
+      if (await can({ action: 's3:DeleteObjectVersion', bucket, key }))
+        for (const marker of markers) await s3('DELETE', { bucket, key, versionId: marker, signal });
+      else await restoreVersion({ bucket, key, versionId }, { 'if-none-match': '*' });
+      onRestored();
+    } catch (error) {
+      if (!(error instanceof ApiError && error.code === 'PreconditionFailed')) throw error;
+      written += 1;
+    }
     return 'done' as const;
   };
   await copyInOrder(hidden, { atOnce, keyOf: ({ key }) => key, copy, signal });
+  return written;
 }

@@ -39,6 +39,10 @@ export function changeKeptJobs(user: string, change: (jobs: readonly KeptJob[]) 
   window.dispatchEvent(new Event('storage'));
 }
 
+export function forgetJobs(user: string): void {
+  localStorage.removeItem(storageKeyOf(user));
+}
+
 function subscribe(onChange: () => void): () => void {
   window.addEventListener('storage', onChange);
   return () => window.removeEventListener('storage', onChange);

@@ -101,12 +101,12 @@ export async function readRange(
 }
 
 /** Copies a version to become the current one. A copy does not inherit the encryption, so it is requested again. */
-export async function restoreVersion(version: ObjectRef): Promise<void> {
+export async function restoreVersion(version: ObjectRef, conditions: Record<string, string> = {}): Promise<void> {
   const { headers } = await headObject(version);
   const encryption = Object.entries(headers).filter(([name]) =>
     /^x-amz-server-side-encryption(-aws-kms-key-id)?$/.test(name),
   );
-  const copy = { ...Object.fromEntries(encryption), 'x-amz-copy-source': pathOf(version) };
+  const copy = { ...Object.fromEntries(encryption), ...conditions, 'x-amz-copy-source': pathOf(version) };
   await s3Xml('PUT', { bucket: version.bucket, key: version.key, headers: copy });
 }
 

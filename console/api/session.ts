@@ -8,8 +8,10 @@ import {
   type SignedOut,
   type SignIn,
 } from '../../src/contracts/admin/console-contract.ts';
+import { forgetJobs } from './kept-jobs.ts';
 import { queryClient } from './query-client.ts';
 import { errorOf, post, send } from './request.ts';
+import { forgetSelections } from './selections.ts';
 
 export const SessionContext = createContext<Session | undefined>(undefined);
 
@@ -37,9 +39,16 @@ export async function signIn(credentials: SignIn): Promise<void> {
 }
 
 /** The page is loaded anew, so that nothing of this user stays in its memory. */
-export async function signOut(): Promise<void> {
+export async function signOut(user: string): Promise<void> {
+  const forget = () => {
+    forgetJobs(user);
+    forgetSelections(user);
+  };
   const response = await send(consolePaths.session, { method: 'DELETE' });
+  forget();
   if (!response.ok && response.status !== 401) throw await errorOf(response);
+  // The queue of uploads saves its selections once more when the page closes.
+  window.addEventListener('pagehide', forget);
   location.assign('/');
 }
 

@@ -69,7 +69,7 @@ function Account() {
   const { name, version } = useSession();
   const { setColorScheme } = useMantineColorScheme();
   const other = useComputedColorScheme() === 'dark' ? 'light' : 'dark';
-  const leaving = useChange(signOut);
+  const leaving = useChange(() => signOut(name));
   const button = (label: string) => ({
     'aria-label': label,
     title: label,

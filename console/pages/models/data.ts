@@ -20,24 +20,29 @@ import { isMissing, requirePermission, s3 } from '../../api/s3.ts';
 import { can, useSession } from '../../api/session.ts';
 
 /** Permissions are checked first, so that looking at the page does not fill the audit log. */
-async function ifReadable<Data>(bucket: string, key: string, read: () => Promise<Data>) {
-  if (!(await can({ action: 's3:GetObject', bucket, key }))) return undefined;
-  return read().catch((error: unknown) => (isMissing(error) || isDenied(error) ? undefined : Promise.reject(error)));
+async function ifReadable<Data>(bucket: string, key: string, read: () => Promise<Data>, onDenied?: () => void) {
+  if (!(await can({ action: 's3:GetObject', bucket, key }))) return void onDenied?.();
+  return read().catch((error: unknown) => {
+    if (isDenied(error)) onDenied?.();
+    else if (!isMissing(error)) throw error;
+    return undefined;
+  });
 }
 
-export function readerOf(bucket: string, signal: AbortSignal): BucketReader {
+/** What the user may not list or read seems to be missing. `onDenied` is called each time that happens. */
+export function readerOf(bucket: string, signal: AbortSignal, onDenied?: () => void): BucketReader {
   return {
     async *list(prefix, isDeep) {
-      if (!(await can({ action: 's3:ListBucket', bucket, prefix }))) return;
+      if (!(await can({ action: 's3:ListBucket', bucket, prefix }))) return onDenied?.();
       for (let after: Cursor | undefined = {}; after !== undefined;) {
         const page: Listing = await listObjects({ bucket, prefix, after, ...(!isDeep && { delimiter: '/' }) }, signal);
         yield page;
         after = page.next;
       }
     },
-    readText: (key) => ifReadable(bucket, key, async () => (await s3('GET', { bucket, key, signal })).text()),
+    readText: (key) => ifReadable(bucket, key, async () => (await s3('GET', { bucket, key, signal })).text(), onDenied),
     head: async (key) => {
-      const head = await ifReadable(bucket, key, () => headObject({ bucket, key }, signal));
+      const head = await ifReadable(bucket, key, () => headObject({ bucket, key }, signal), onDenied);
       return head && { sites: head.headers['x-copyset-durable-in']?.split(',') ?? [], metadata: head.metadata };
     },
   };

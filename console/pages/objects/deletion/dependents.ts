@@ -29,7 +29,7 @@ import { keyOf } from '../address.ts';
 /** One object, or everything below a folder. */
 export type Doomed = { readonly bucket: string; readonly key: string; readonly isFolder: boolean };
 
-/** `texts` are full sentences. `isPartial` says that the search has reached one of its limits. */
+/** `texts` are full sentences. `isPartial` says that the search has reached a limit, or was denied somewhere. */
 export type Dependents = { readonly texts: readonly string[]; readonly isPartial: boolean };
 
 /** A dialog waits for the answer. */
@@ -42,14 +42,18 @@ export async function findDependents(
   signal: AbortSignal,
 ): Promise<Dependents> {
   if (versionId !== undefined && !(await isCurrent(doomed, versionId, signal))) return { texts: [], isPartial: false };
-  const reader = readerOf(doomed.bucket, signal);
+  let wasDenied = false;
+  const reader = readerOf(doomed.bucket, signal, () => {
+    wasDenied = true;
+  });
   const [runs, places] = await Promise.all([findRuns(reader, doomed), findRepositories(reader, doomed)]);
   const parts = [
     ...(await mapBounded(runs.found.slice(0, limits.runs), limits.atOnce, (run) => inRun(doomed, run, signal))),
     ...(await mapBounded(places.slice(0, limits.repositories), limits.atOnce, (each) => inHub(reader, doomed, each))),
   ];
   const isCut = runs.isPartial || runs.found.length > limits.runs || places.length > limits.repositories;
-  return { texts: parts.flatMap(({ texts }) => texts), isPartial: isCut || parts.some(({ isPartial }) => isPartial) };
+  const isPartial = isCut || wasDenied || parts.some((part) => part.isPartial);
+  return { texts: parts.flatMap(({ texts }) => texts), isPartial };
 }
 
 async function isCurrent({ bucket, key }: Doomed, versionId: string, signal: AbortSignal): Promise<boolean> {

@@ -70,7 +70,13 @@ export function RestoreFolder({ bucket, folder, onClose }: Props) {
   const chosen = query.data?.filter(({ deletedAtMs }) => deletedAtMs >= sinceMs) ?? [];
   const run = async () => {
     setRestored(0);
-    await restoreHidden(bucket, chosen, { signal: newSignal(), onRestored: () => setRestored((count) => count + 1) });
+    const onRestored = () => setRestored((count) => count + 1);
+    const written = await restoreHidden(bucket, chosen, { signal: newSignal(), onRestored });
+    if (written > 0)
+      throw new CopysetError(
+        'conflict',
+        `${counted(written, 'object was', 'objects were')} written after this dialog opened, and left alone.`,
+      );
     navigate(hrefOf(bucket, { prefix: folder }), { replace: true });
   };
   const form = (

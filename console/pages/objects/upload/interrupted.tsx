@@ -1,12 +1,12 @@
 import { Button, Group, Stack, Text } from '@mantine/core';
 import { counted } from '../../../../src/base/text/counted.ts';
 import { printCount, printLine } from '../../../../src/clients/terminal/print.ts';
+import type { Selection } from '../../../api/selections.ts';
 import { Notice } from '../../../ui/notice.tsx';
 import { s3Url } from '../address.ts';
 import { KeyList } from '../key-list.tsx';
 import { Chooser } from './chooser.tsx';
 import { addUploads, dismissSelection } from './queue.ts';
-import type { Selection } from './selections.ts';
 
 /** Names the files that a reload has kept from being uploaded. */
 export function Interrupted({ selection }: { readonly selection: Selection }) {

@@ -9,8 +9,8 @@ import { headObject } from '../../../api/objects.ts';
 import { refresh } from '../../../api/query-client.ts';
 import { isDenied } from '../../../api/request.ts';
 import { isMissing, requirePermission, s3 } from '../../../api/s3.ts';
+import { adoptSelections, maxNamed, type Selection, saveSelections, without } from '../../../api/selections.ts';
 import { isStored, maxParallel, uploadFile } from '../../../api/upload.ts';
-import { adoptSelections, maxNamed, type Selection, saveSelections, without } from './selections.ts';
 
 type Destination = { readonly user: string; readonly bucket: string; readonly key: string };
 

@@ -3,6 +3,7 @@ import { useState } from 'react';
 import { sh } from '../../../../src/base/shell.ts';
 import { counted } from '../../../../src/base/text/counted.ts';
 import { printBytes, printCount, printLine } from '../../../../src/clients/terminal/print.ts';
+import type { Selection } from '../../../api/selections.ts';
 import { useSession } from '../../../api/session.ts';
 import { ActionDialog } from '../../../ui/action-dialog.tsx';
 import { Command } from '../../../ui/command.tsx';
@@ -20,7 +21,6 @@ import {
   useInterrupted,
   useUploads,
 } from './queue.ts';
-import type { Selection } from './selections.ts';
 
 const maxShown = 5;
 /** The uploads that need the user come first. */

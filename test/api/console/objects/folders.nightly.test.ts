@@ -108,6 +108,56 @@ describe.skipIf(noBrowser)(`folders in the console${needsBrowser}`, () => {
     expect(await contentOf(s3, Bucket, 'f/old')).toBe('f/old');
   });
 
+  test('a restore by copies leaves alone what was written since, also outside the home', async () => {
+    const Bucket = 'writers';
+    await s3.createBucket({ Bucket });
+    await s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
+    await sites.east.admin.replicateBucket({ bucket: Bucket, sites: ['west'], isMultiPrimary: true });
+    const west = sites.west.client();
+    for (const Key of ['f/a', 'f/b']) {
+      await put(Bucket, Key);
+      await s3.deleteObject({ Bucket, Key });
+    }
+    const markers = async () => (await west.listObjectVersions({ Bucket }).catch(() => undefined))?.DeleteMarkers;
+    await expect.poll(markers, { timeout: 30_000 }).toHaveLength(2);
+    const Action = ['s3:Get*', 's3:List*', 's3:PutObject'];
+    const key = await sites.east.admin.createKey({ name: 'copier', policy: policy({ Action, Resource: '*' }) });
+    await expect.poll(async () => JSON.stringify(await sites.west.admin.listKeys())).toContain('copier');
+    await using visit = await browser.open(sites.west.admin, key, pathOf(Bucket, { prefix: 'f/', deleted: 'yes' }));
+    await click(visit, 'Restore deleted objects');
+    await visit.section('Objects to restore').waitFor();
+    await put(Bucket, 'f/a', 'new work');
+    await visit.page.getByRole('dialog').getByRole('button', { name: 'Restore', exact: true }).click();
+    await visit.page.getByText('1 object was written after this dialog opened, and left alone').waitFor();
+    expect([await contentOf(s3, Bucket, 'f/a'), await contentOf(s3, Bucket, 'f/b')]).toEqual(['new work', 'f/b']);
+  });
+
+  test('says that it could not look everywhere, and forgets a selection at sign-out', async () => {
+    await put('plain', 'own/sub/a');
+    const denial = { Effect: 'Deny', Action: 's3:ListBucket', Resource: '*' };
+    const Condition = { StringNotLike: { 's3:prefix': 'own/*' } };
+    const rights = policy({ Action: 's3:*', Resource: '*' }, { ...denial, Condition });
+    const key = await sites.east.admin.createKey({ name: 'confined', policy: rights });
+    await using visit = await open(pathOf('plain', { prefix: 'own/sub/' }), key);
+    const { page } = visit;
+    await click(visit, 'Delete folder');
+    await page.getByText('Not everything could be checked').waitFor();
+    await page.keyboard.press('Escape');
+
+    await page.route(
+      (url) => targetOf(url).includes('late'),
+      () => undefined,
+    );
+    const files = ['late-1', 'late-2'].map((name) => ({ name, mimeType: 'text/plain', buffer: Buffer.from(name) }));
+    await page.locator('input[type=file]:not([webkitdirectory])').first().setInputFiles(files);
+    const stored = () => page.evaluate('JSON.stringify(localStorage)');
+    await expect.poll(stored, { timeout: 10_000 }).toContain('late-1');
+    await page.evaluate("localStorage.setItem('copyset-jobs:confined', '[]')");
+    await page.getByRole('button', { name: 'Sign out' }).click();
+    await page.getByRole('heading', { name: 'Sign in' }).waitFor();
+    await expect.poll(stored).not.toContain('confined');
+  });
+
   test('follows an object that is overwritten', async () => {
     const [Bucket, Key] = ['versioned', 'notes.txt'];
     await put(Bucket, Key, 'first');

@@ -21,20 +21,31 @@ export const maxNamed = 1000;
 const storagePrefix = 'copyset-selections:';
 const ownName = storagePrefix + crypto.randomUUID();
 
-/** Replaces the record of this tab. Uploads must go on if the storage is full. */
-export function saveSelections(selections: readonly Selection[]): void {
+const recordNames = () => Object.keys(localStorage).filter((name) => name.startsWith(storagePrefix));
+
+/** Replaces a record, by default that of this tab. Uploads must go on if the storage is full. */
+export function saveSelections(selections: readonly Selection[], name = ownName): void {
   try {
-    if (selections.length === 0) localStorage.removeItem(ownName);
-    else localStorage.setItem(ownName, JSON.stringify(selections));
+    if (selections.length === 0) localStorage.removeItem(name);
+    else localStorage.setItem(name, JSON.stringify(selections));
   } catch {
-    localStorage.removeItem(ownName);
+    localStorage.removeItem(name);
+  }
+}
+
+/** Removes the user's selections from the records of all tabs. */
+export function forgetSelections(user: string): void {
+  for (const name of recordNames()) {
+    const selections: readonly Selection[] = JSON.parse(localStorage.getItem(name) ?? '[]');
+    const ofOthers = selections.filter((selection) => selection.user !== user);
+    saveSelections(ofOthers, name);
   }
 }
 
 /** Calls `adopt` with the selections of each earlier tab, as soon as that has been closed or reloaded. */
 export function adoptSelections(adopt: (selections: readonly Selection[]) => void): void {
   void navigator.locks.request(ownName, () => Promise.withResolvers().promise);
-  for (const name of Object.keys(localStorage).filter((each) => each.startsWith(storagePrefix)))
+  for (const name of recordNames())
     void navigator.locks.request(name, () => {
       const text = localStorage.getItem(name);
       localStorage.removeItem(name);
