@@ -1,5 +1,5 @@
 /** Finds what deletions have hidden in a bucket with versioning, and brings it back. */
-import { copyInOrder } from '../../src/contracts/checkpoints/last-files/copy-order.ts';
+import { type CopyResult, copyInOrder } from '../../src/contracts/checkpoints/last-files/copy-order.ts';
 import { type Cursor, type Listing, listObjects, restoreVersion } from './objects.ts';
 import { ApiError } from './request.ts';
 import { s3 } from './s3.ts';
@@ -44,29 +44,39 @@ export function deletionsOf(hidden: readonly Hidden[]): { readonly sinceMs: numb
   return times.flatMap((sinceMs, at) => (sinceMs - (times[at + 1] ?? 0) > pauseMs ? { sinceMs, objects: at + 1 } : []));
 }
 
+type Restoring = { readonly signal: AbortSignal; readonly restored: Set<string>; readonly onRestored: () => void };
+
 /**
  * Removing the markers keeps the ids and times of the versions, and cannot hide a newer write. A user who may not do
- * that gets copies. Last files return after the rest of their folders. Resolves with the number of objects that were
- * not copied, because they have been written since.
+ * that gets copies. Last files return after the rest of their folders. `restored` has the keys that earlier attempts
+ * have brought back, and gets those of this one. Resolves with the number of objects that were not copied: `written`
+ * since, or `heldBack` because they would mark such a folder as complete.
  */
 export async function restoreHidden(
   bucket: string,
   hidden: readonly Hidden[],
-  { signal, onRestored }: { readonly signal: AbortSignal; readonly onRestored: () => void },
-): Promise<number> {
-  let written = 0;
-  const copy = async ({ key, versionId, markers }: Hidden) => {
+  { signal, restored, onRestored }: Restoring,
+): Promise<{ readonly written: number; readonly heldBack: number }> {
+  const left = { written: 0, heldBack: 0 };
+  const copy = async ({ key, versionId, markers }: Hidden, heldBack: Error | undefined): Promise<CopyResult> => {
+    if (restored.has(key)) return 'done';
+    if (heldBack !== undefined) {
+      left.heldBack += 1;
+      return 'failed';
+    }
     try {
       if (await can({ action: 's3:DeleteObjectVersion', bucket, key }))
         for (const marker of markers) await s3('DELETE', { bucket, key, versionId: marker, signal });
       else await restoreVersion({ bucket, key, versionId }, { 'if-none-match': '*' });
+      restored.add(key);
       onRestored();
+      return 'done';
     } catch (error) {
       if (!(error instanceof ApiError && error.code === 'PreconditionFailed')) throw error;
-      written += 1;
+      left.written += 1;
+      return 'failed';
     }
-    return 'done' as const;
   };
   await copyInOrder(hidden, { atOnce, keyOf: ({ key }) => key, copy, signal });
-  return written;
+  return left;
 }

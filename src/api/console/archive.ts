@@ -35,7 +35,13 @@ type Output = { readonly write: (bytes: Uint8Array) => Promise<void>; owedBytes:
 const omissionsName = 'MISSING-FILES.txt';
 const failureName = 'DOWNLOAD-FAILED';
 /** The errors that concern only one object. `InvalidRequest` says that it needs a customer's key. */
-const objectErrorCodes: readonly string[] = ['AccessDenied', 'NoSuchKey', 'InvalidRequest'];
+const objectErrorCodes: readonly string[] = [
+  'AccessDenied',
+  'NoSuchKey',
+  'InvalidRequest',
+  'KMS.DisabledException',
+  'KMS.NotFoundException',
+];
 const maxNamedOmissions = 1000;
 /** A team that has reached its limits is asked to slow down. */
 const retryDelaysMs = [500, 1000, 2000, 4000, 8000];

@@ -5,8 +5,8 @@
  */
 import type { ServerResponse } from 'node:http';
 import { throwIfAborted } from '../../base/async/abort.ts';
-import { hex } from '../../base/bytes.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { hex, utf8 } from '../../base/bytes.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { allowSlowBody } from '../../base/net/http-listener.ts';
 import { currentTeam } from '../../base/teams/current-team.ts';
 import { TeamPlaces } from '../../base/teams/team-places.ts';
@@ -88,7 +88,9 @@ export class Transfers {
     const get = async (target: string, receiver?: Receiver) => {
       throwIfAborted(signal);
       // The signature alone would stay valid after a sign-out.
-      await this.#sessions.require(user, { signal });
+      const { user: current, ended } = await this.#sessions.examine(user, { signal }).catch(asUnconfirmed);
+      if (ended === 'unconfirmed') return unconfirmedReply;
+      if (current === undefined) throw new CopysetError('access.denied', 'Your session has ended');
       const head = this.#sessions.sign(user, { method: 'GET', target, headers: [] });
       const transport = new InnerTransport({ clock, limits, head, client: user.client, signal, receiver });
       await this.#run(transport);
@@ -124,4 +126,15 @@ function targetOf({ url, request: { method, headers } }: User): string {
   if (path === '/' && (method !== 'GET' || parseQuery(query).has('Action')))
     throw new CopysetError('request.invalid', 'The path / can only list the buckets');
   return target;
+}
+
+/** An archive repeats a request with this reply, so that it outlasts a short outage of the catalog. */
+const unconfirmedReply = {
+  status: 503,
+  body: utf8('<Error><Code>ServiceUnavailable</Code><Message>The session cannot be checked now</Message></Error>'),
+};
+
+function asUnconfirmed(error: unknown) {
+  throwIfBug(error);
+  return { user: undefined, ended: 'unconfirmed' } as const;
 }

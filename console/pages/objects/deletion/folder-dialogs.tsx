@@ -56,6 +56,7 @@ const maxDeletions = 100;
 export function RestoreFolder({ bucket, folder, onClose }: Props) {
   const [, navigate] = useLocation();
   const [chosenMs, setChosenMs] = useState<number>();
+  const [restoredKeys] = useState(() => new Set<string>());
   const [restored, setRestored] = useState(0);
   const newSignal = useNewSignal();
   // The list must not change under the user, who might then restore an earlier deletion by repeating a failed attempt.
@@ -69,13 +70,13 @@ export function RestoreFolder({ bucket, folder, onClose }: Props) {
   const sinceMs = chosenMs ?? deletions[0]?.sinceMs ?? 0;
   const chosen = query.data?.filter(({ deletedAtMs }) => deletedAtMs >= sinceMs) ?? [];
   const run = async () => {
-    setRestored(0);
-    const onRestored = () => setRestored((count) => count + 1);
-    const written = await restoreHidden(bucket, chosen, { signal: newSignal(), onRestored });
+    const restoring = { signal: newSignal(), restored: restoredKeys, onRestored: () => setRestored(restoredKeys.size) };
+    const { written, heldBack } = await restoreHidden(bucket, chosen, restoring);
+    const more = heldBack === 0 ? '' : ' The files that would mark their folders as complete stay deleted.';
     if (written > 0)
       throw new CopysetError(
         'conflict',
-        `${counted(written, 'object was', 'objects were')} written after this dialog opened, and left alone.`,
+        `${counted(written, 'object was', 'objects were')} written after this dialog opened, and left alone.${more}`,
       );
     navigate(hrefOf(bucket, { prefix: folder }), { replace: true });
   };

@@ -31,12 +31,20 @@ export function waitUntilEmpty(deps: ServiceDependencies, ids: readonly VolumeId
 /**
  * Like `waitUntilEmpty`, for volumes that were replaced because they failed. A move cannot finish while another disk of
  * its copyset is gone, as when several disks were exchanged at once. So such disks are given up, if they are offline
- * now. It also waits for the copysets that were short of a volume, because they no longer move from the lost one.
+ * now. It also waits for the holes of coded classes, and for the copies that the successors add to short copysets,
+ * because neither moves from the lost volume any more.
  */
 export function waitUntilRestored(deps: ServiceDependencies, ids: readonly VolumeId[], job: JobControl): Promise<void> {
+  const { registry } = deps.storage;
+  const successors = ids.flatMap((id) => registry.get(id)?.entry.replacedBy ?? []);
+  const isHolding = (id: VolumeId) => ['active', 'draining'].includes(registry.get(id)?.entry.state ?? '');
+  const gainsCopy: MoveFilter = (previous, slots) => {
+    const current = slots.flatMap(({ volume }) => volume ?? []);
+    return current.some((id) => successors.includes(id)) && previous.filter(isHolding).length < current.length;
+  };
   const isAffected: MoveFilter = (previous, slots) =>
     previous.some((id) => ids.includes(id)) ||
-    previous.length < slots.length ||
+    gainsCopy(previous, slots) ||
     slots.some(({ earlier }) => earlier.includes(undefined));
   return waitForMoves(deps, isAffected, job, new Set(offlineVolumes(deps).map(({ entry }) => entry.id)));
 }

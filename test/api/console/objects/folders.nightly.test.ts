@@ -114,12 +114,12 @@ describe.skipIf(noBrowser)(`folders in the console${needsBrowser}`, () => {
     await s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
     await sites.east.admin.replicateBucket({ bucket: Bucket, sites: ['west'], isMultiPrimary: true });
     const west = sites.west.client();
-    for (const Key of ['f/a', 'f/b']) {
+    for (const Key of ['f/_SUCCESS', 'f/a', 'f/b']) {
       await put(Bucket, Key);
       await s3.deleteObject({ Bucket, Key });
     }
     const markers = async () => (await west.listObjectVersions({ Bucket }).catch(() => undefined))?.DeleteMarkers;
-    await expect.poll(markers, { timeout: 30_000 }).toHaveLength(2);
+    await expect.poll(markers, { timeout: 30_000 }).toHaveLength(3);
     const Action = ['s3:Get*', 's3:List*', 's3:PutObject'];
     const key = await sites.east.admin.createKey({ name: 'copier', policy: policy({ Action, Resource: '*' }) });
     await expect.poll(async () => JSON.stringify(await sites.west.admin.listKeys())).toContain('copier');
@@ -130,6 +130,7 @@ describe.skipIf(noBrowser)(`folders in the console${needsBrowser}`, () => {
     await visit.page.getByRole('dialog').getByRole('button', { name: 'Restore', exact: true }).click();
     await visit.page.getByText('1 object was written after this dialog opened, and left alone').waitFor();
     expect([await contentOf(s3, Bucket, 'f/a'), await contentOf(s3, Bucket, 'f/b')]).toEqual(['new work', 'f/b']);
+    await expect(s3.headObject({ Bucket, Key: 'f/_SUCCESS' })).rejects.toMatchObject({ name: 'NotFound' });
   });
 
   test('says that it could not look everywhere, and forgets a selection at sign-out', async () => {
