@@ -1,6 +1,7 @@
 /** The problems and warnings, each with links to the actions that solve it. */
 import { Anchor, Group, Stack } from '@mantine/core';
 import { Link } from 'wouter';
+import { causesOf } from '../../../src/contracts/admin/causes.ts';
 import type { StoreStatus } from '../../../src/contracts/admin/contract.ts';
 import { useCanAll } from '../../api/session.ts';
 import { Notice } from '../../ui/notice.tsx';
@@ -9,7 +10,8 @@ import { Prose } from '../../ui/prose.tsx';
 import { type RemedyLink, remediesOf } from './remedies.ts';
 
 export function Problems({ status }: { readonly status: StoreStatus }) {
-  const { issues, safety } = status;
+  const { safety } = status;
+  const issues = causesOf(status);
   if (issues.length === 0) return null;
   const { problem = [], warning = [] } = Object.groupBy(issues, ({ severity }) => severity);
   const tones = { problem: safety === 'lost' ? 'bad' : 'warn', warning: 'neutral' } as const;

@@ -26,7 +26,7 @@ describe.skipIf(noBrowser)(`the page Sites${needsBrowser}`, () => {
     await east.stop();
     const picture = page.getByRole('img', { name: 'Site east is unreachable' });
     expect(await picture.getAttribute('aria-label')).toContain('1 bucket, unreachable');
-    await visit.section('Links').getByText('and take over from it. That gives up').waitFor();
+    await visit.section('Links').getByText('and take over from it (run').waitFor();
     await visit.review('sites-two');
 
     expect(await page.getByRole('button', { name: 'Take over' }).count()).toBe(0);
@@ -132,9 +132,13 @@ describe.skipIf(noBrowser)(`the page Sites${needsBrowser}`, () => {
     await east.admin.createBucket({ bucket });
     await east.admin.replicateBucket({ bucket, sites: ['west'] });
     const [first] = (await west.admin.status()).volumes;
+    const place = (change: object) => Array.fromAsync(west.admin.placeBucket({ bucket, force: true, ...change }));
+    await place({ placement: `${first?.kind}=1` });
+    // With only two disks, the catalog would need the journal on the cold one.
+    await west.admin.addVolume({ path: `${path}-spare`, kind: 'spare', force: true });
     await west.admin.addVolume({ path, kind: 'hdd', force: true });
-    for (const change of [{ placement: `${first?.kind}=1` }, { placement: 'hdd=1', copies: 1, cold: true }])
-      await Array.fromAsync(west.admin.placeBucket({ bucket, force: true, ...change }));
+    await expect.poll(async () => (await west.admin.status()).catalog.journals, { timeout: 60_000 }).toHaveLength(3);
+    await place({ placement: 'hdd=1', copies: 1, cold: true });
     await west.stop();
     await rename(path, `${path}-away`);
     await west.start();

@@ -99,7 +99,9 @@ test.each<[string, CatalogDatabase, string, string | undefined]>([
   ['perhaps a spare member', etcd(unplaced('x'), unplaced('y'), unplaced('z')), 'a', undefined],
   ['perhaps a needed member', etcd(unplaced('x'), unplaced('y'), unplaced('z', { state: 'down' })), 'a', 'might stop'],
 ])('stopping a machine that has %s', (_, database, node, refusal) => {
-  expect(whyCatalogNeeds(node, database, [node])).toEqual(refusal && expect.stringContaining(refusal));
+  expect(whyCatalogNeeds(node, database, [node])?.losses.join(' ')).toEqual(
+    refusal && expect.stringContaining(refusal),
+  );
   const { nodesForWrites } = withCatalog(data, { database, nodes, without: [node] });
   expect(nodesForWrites < 0).toBe(refusal !== undefined);
 });
