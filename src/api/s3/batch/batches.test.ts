@@ -371,7 +371,9 @@ test('entries are counted and audited like single requests, and no byte counts t
   ]);
   expect(new Set(lines.map(({ who }) => who))).toEqual(new Set([key.accessKeyId]));
   const team = 'user:narrow';
-  expect([...s3.records.slice(1, 3), ...s3.records.slice(5)]).toMatchObject([
+  // The entries of a batch run at the same time, so they end in any order.
+  const entries = (from: number) => s3.records.slice(from, from + 2).sort((a, b) => a.status - b.status);
+  expect([entries(0)[0], s3.records[2], ...entries(5), ...s3.records.slice(7)]).toMatchObject([
     { team, operation: 'PutObject', status: 200, receivedBytes: 5 },
     { team, operation: 'PutCopysetBatch', status: 422, receivedBytes: upload.body.byteLength - 10 },
     { team, operation: 'GetObject', status: 200, sentBytes: 5 },
